@@ -14,10 +14,10 @@ func (c *Cluster) SetBandwidth(daemon string, bitsPerSecond int) {
 	if bitsPerSecond < 0 {
 		c.t.Fatalf("set bandwidth: %d is negative; use zero for no limit", bitsPerSecond)
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	d.faults.out.queue, d.faults.out.byteTime = 100*time.Millisecond, 0
+	c.net.Lock()
+	defer c.net.Unlock()
+	d.Out.Queue, d.Out.ByteTime = 100*time.Millisecond, 0
 	if bitsPerSecond > 0 {
-		d.faults.out.byteTime = 8 * time.Second / time.Duration(bitsPerSecond)
+		d.Out.ByteTime = 8 * time.Second / time.Duration(bitsPerSecond)
 	}
 }

@@ -5,7 +5,6 @@ package evensongtest
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -17,12 +16,12 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
+	"evensong/internal/sim/network"
+	"evensong/internal/sim/virtual"
 	"evensong/replicated"
 )
 
 const (
-	// networkTime is the shortest time between two machines. The longest is twice as long.
-	networkTime = 40 * time.Microsecond
 	// settleTime is how long the daemons have to notice a change, which takes them about a second. settleStep is the
 	// time between two checks.
 	settleTime = time.Minute
@@ -66,16 +65,11 @@ type Cluster struct {
 	usesTCP      bool
 	refuses      bool
 
-	mu      sync.Mutex // guards everything below, also in daemons and connections
-	clock              // of the simulation
-	rnd     *rand.Rand
+	net     *network.Network // its mutex guards everything below, also in daemons and connections
 	daemons []*daemon
-	links   []link // by sender, then by receiver
 	conns   []*conn
-	dialed  uint64 // connections so far
-	streams streamNetwork
-	history history
-	stopped bool
+	dialed  uint64         // connections so far
+	exits   sync.WaitGroup // of the goroutines of daemons on TCP
 }
 
 // Start starts a cluster of daemons with these names, and returns when they are connected. The cluster stops at the end
@@ -103,7 +97,7 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 	if !slices.Contains([]string{"", "udp", "tcp"}, cfg.Transport) {
 		t.Fatalf(`start: Transport is %q; use "udp" or "tcp"`, cfg.Transport)
 	}
-	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout, rnd: rand.New(rand.NewPCG(cfg.Seed, 0))}
+	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout}
 	c.rollCall = cfg.rollCall
 	c.usesTCP, c.refuses = cfg.Transport == "tcp", cfg.refuses
 	c.voters = strings.Fields(cfg.voters)
@@ -114,10 +108,6 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 		if slices.Contains(daemons[:i], name) {
 			t.Fatalf("start daemon %q: two daemons have this name", name)
 		}
-		c.daemons = append(c.daemons, &daemon{c: c, i: i, name: name})
-		if cfg.tune != nil {
-			c.daemons[i].faults.configure = *cfg.tune
-		}
 	}
 	if len(daemons) == 0 {
 		t.Fatal("start: no daemon; give at least one name")
@@ -125,21 +115,30 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 	if cfg.Delay < 0 {
 		t.Fatalf("start: Delay is %v; use zero for a local network", cfg.Delay)
 	}
-	c.links = slices.Repeat([]link{{delay: cfg.Delay}}, len(daemons)*len(daemons))
-	c.streams.listeners = map[string]*listener{}
-	c.streams.changed.L = &c.mu
-	c.history.clock = &c.clock
-	c.mu.Lock()
-	c.clock.init()
-	go c.clock.run(c.step)
+	c.net = network.New(cfg.Seed)
 	t.Cleanup(c.stop)
-	c.history.add("", "start "+strings.Join(daemons, " "))
+	c.net.Lock()
+	c.net.Delay = cfg.Delay
+	for _, name := range daemons {
+		d := c.add(name)
+		if cfg.tune != nil {
+			d.faults.configure = *cfg.tune
+		}
+	}
+	c.net.History.Add("", "start "+strings.Join(daemons, " "))
 	for _, d := range c.daemons {
 		d.start()
 	}
-	c.mu.Unlock()
+	c.net.Unlock()
 	c.settle("start")
 	return c
+}
+
+// add adds the machine of a daemon.
+func (c *Cluster) add(name string) *daemon {
+	d := &daemon{Machine: c.net.Add(name, virtual.Address(len(c.daemons))), c: c}
+	c.daemons = append(c.daemons, d)
+	return d
 }
 
 // inBubble reports whether the caller runs in virtual time.
@@ -161,40 +160,27 @@ func checkName(name string) error {
 	return nil
 }
 
-// step performs the events that are due, unless the cluster has stopped.
-func (c *Cluster) step() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if !c.stopped {
-		c.clock.advance()
-	}
-	return !c.stopped
-}
-
 // stop ends the cluster, and all connections with it.
 func (c *Cluster) stop() {
-	c.mu.Lock()
-	c.stopped = true
-	c.clock.stop()
+	c.net.Stop()
+	c.net.Lock()
 	for _, cn := range c.conns {
-		cn.changed.Broadcast()
+		cn.Changed.Broadcast()
 	}
 	for _, d := range c.daemons {
 		d.closePort()
 	}
-	c.streams.wake()
-	c.mu.Unlock()
-	<-c.clock.done
-	c.streams.exits.Wait()
+	c.net.Unlock()
+	c.exits.Wait()
 	if c.t.Failed() {
-		c.history.log(c.t, c.seed)
+		c.net.History.Log(c.t)
 	}
 }
 
 // named returns the daemon with a name, or nil.
 func (c *Cluster) named(name string) *daemon {
 	for _, d := range c.daemons {
-		if d.name == name {
+		if d.Name == name {
 			return d
 		}
 	}
@@ -211,24 +197,19 @@ func (c *Cluster) find(op, name string) *daemon {
 	return d
 }
 
-// delay returns a random delay for a datagram.
-func (c *Cluster) delay() time.Duration {
-	return networkTime + time.Duration(c.rnd.Int64N(int64(networkTime)))
-}
-
 // settle waits until the daemons have noticed a change.
 func (c *Cluster) settle(op string) {
 	c.t.Helper()
 	for begin := time.Now(); ; time.Sleep(settleStep) {
-		c.mu.Lock()
-		i := slices.IndexFunc(c.daemons, func(d *daemon) bool { return d.node != nil && !d.paused && !d.settled() })
-		c.mu.Unlock()
+		c.net.Lock()
+		i := slices.IndexFunc(c.daemons, func(d *daemon) bool { return d.node != nil && !d.Paused && !d.settled() })
+		c.net.Unlock()
 		if i < 0 {
 			time.Sleep(settleStep) // until the programs have noticed it, too
 			return
 		}
 		if time.Since(begin) > settleTime {
-			c.t.Fatalf("%s: daemon %s has not noticed it for %v; please report this as a bug", op, c.daemons[i].name, settleTime)
+			c.t.Fatalf("%s: daemon %s has not noticed it for %v; please report this as a bug", op, c.daemons[i].Name, settleTime)
 		}
 	}
 }
@@ -240,12 +221,12 @@ func (c *Cluster) change(op string, names []string, do func(*daemon)) {
 	for _, name := range names {
 		list = append(list, c.find(op, name))
 	}
-	c.mu.Lock()
-	c.history.add("", op+" "+strings.Join(names, " "))
+	c.net.Lock()
+	c.net.History.Add("", op+" "+strings.Join(names, " "))
 	for _, d := range list {
 		do(d)
 	}
-	c.mu.Unlock()
+	c.net.Unlock()
 	c.settle(op)
 }
 
@@ -278,16 +259,16 @@ func (c *Cluster) Heal() {
 // split moves each daemon to a part of the network.
 func (c *Cluster) split(op string, in map[*daemon]int) {
 	c.t.Helper()
-	c.mu.Lock()
-	c.history.add("", op)
+	c.net.Lock()
+	c.net.History.Add("", op)
 	for _, d := range c.daemons {
-		d.part = in[d]
+		d.Part = in[d]
 	}
 	for _, cn := range c.conns {
 		cn.push()
 		cn.pull()
 	}
-	c.mu.Unlock()
+	c.net.Unlock()
 	c.settle(op)
 }
 
@@ -296,14 +277,14 @@ func (c *Cluster) split(op string, in map[*daemon]int) {
 // connections, but nothing answers on them.
 func (c *Cluster) Pause(daemons ...string) {
 	c.t.Helper()
-	c.change("pause", daemons, func(d *daemon) { d.paused = d.node != nil })
+	c.change("pause", daemons, func(d *daemon) { d.Paused = d.node != nil })
 }
 
 // Resume ends the pause of daemons. It returns when all daemons are connected.
 func (c *Cluster) Resume(daemons ...string) {
 	c.t.Helper()
 	c.change("resume", daemons, func(d *daemon) {
-		if d.paused {
+		if d.Paused {
 			d.resume()
 		}
 	})
@@ -363,10 +344,10 @@ func (c *Cluster) Dial(daemon string, opts ...client.Option) *client.Conn {
 // An empty address means the daemon on this machine. The others have addresses such as "b:4803".
 func (c *Cluster) From(daemon string) client.Option {
 	d := c.named(daemon)
-	return client.WithDialFunc(func(ctx context.Context, network, address string) (net.Conn, error) {
+	return client.WithDialFunc(func(ctx context.Context, kind, address string) (net.Conn, error) {
 		if d == nil {
 			return nil, fmt.Errorf("the cluster of the test has no daemon %q", daemon)
 		}
-		return c.dial(ctx, d, network, address)
+		return c.dial(ctx, d, kind, address)
 	})
 }

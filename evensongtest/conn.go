@@ -4,7 +4,6 @@ package evensongtest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -15,6 +14,8 @@ import (
 	"strconv"
 	"syscall"
 	"time"
+
+	"evensong/internal/sim/network"
 )
 
 const (
@@ -23,23 +24,19 @@ const (
 	portText = "4803"
 	// connBytes is the capacity of a connection in each direction. At the limit, its writer waits.
 	connBytes = 64 << 10
-	// dialAgain is the time between a program's attempts to reach a daemon that does not answer.
-	dialAgain = time.Second
 )
-
-var errStopped = errors.New("the cluster of the test has stopped")
 
 // conn is the program's end of a connection with a daemon. The mutex of the cluster guards it.
 type conn struct {
-	endpoint
-	c       *Cluster
-	from    *daemon // the daemon on the program's machine
-	to      *daemon
-	remote  netip.AddrPort
-	network string
-	rnd     *rand.Rand // separate, so that programs do not change each other's delays
-	id      uint64     // from the daemon; zero: none yet
-	page    sharedPage
+	network.Endpoint
+	c      *Cluster
+	from   *daemon // the daemon on the program's machine
+	to     *daemon
+	remote netip.AddrPort
+	kind   string
+	rnd    *rand.Rand // separate, so that programs do not change each other's delays
+	id     uint64     // from the daemon; zero: none yet
+	page   sharedPage
 
 	up      []byte // written by the program, not read by the daemon
 	pushing bool   // an event for up is scheduled
@@ -54,12 +51,12 @@ type conn struct {
 }
 
 // dial connects a program on the machine of a daemon.
-func (c *Cluster) dial(ctx context.Context, from *daemon, network, address string) (net.Conn, error) {
+func (c *Cluster) dial(ctx context.Context, from *daemon, kind, address string) (net.Conn, error) {
 	failed := func(err error) error {
-		return &net.OpError{Op: "dial", Net: network, Addr: addr{network, address}, Err: err}
+		return &net.OpError{Op: "dial", Net: kind, Addr: network.Addr{Kind: kind, Text: address}, Err: err}
 	}
 	to := from
-	if network != "unix" {
+	if kind != "unix" {
 		host, p, err := net.SplitHostPort(address)
 		if err == nil && host != "localhost" {
 			to = c.named(host)
@@ -68,47 +65,47 @@ func (c *Cluster) dial(ctx context.Context, from *daemon, network, address strin
 			return nil, failed(fmt.Errorf("no daemon of the test has this address; use NAME:%d", port))
 		}
 	}
-	pause := networkTime
+	pause := network.LocalTime
 	for {
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
 			return nil, failed(ctx.Err())
 		}
-		cn, err := c.connect(from, to, network)
+		cn, err := c.connect(from, to, kind)
 		if cn != nil {
 			return cn, nil
 		}
 		if err != nil {
 			return nil, failed(err)
 		}
-		pause = dialAgain
+		pause = network.DialAgain
 	}
 }
 
 // connect opens a connection. It returns nil if the daemon is out of reach.
-func (c *Cluster) connect(from, to *daemon, network string) (*conn, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (c *Cluster) connect(from, to *daemon, kind string) (*conn, error) {
+	c.net.Lock()
+	defer c.net.Unlock()
 	switch {
-	case c.stopped:
-		return nil, errStopped
-	case from.part != to.part:
+	case c.net.Stopped:
+		return nil, network.ErrStopped
+	case from.Part != to.Part:
 		return nil, nil
 	case to.node == nil:
 		return nil, syscall.ECONNREFUSED
 	}
 	c.dialed++
-	cn := &conn{c: c, from: from, to: to, network: network, rnd: rand.New(rand.NewPCG(c.seed, c.dialed))}
+	cn := &conn{c: c, from: from, to: to, kind: kind, rnd: rand.New(rand.NewPCG(c.seed, c.dialed))}
 	trusted := netip.AddrFrom4([4]byte{127, 0, 0, 1}) // so programs on all hosts get the data
 	cn.remote = netip.AddrPortFrom(trusted, uint16(10000+c.dialed%50000))
-	cn.changed.L = &c.mu
-	if network == "unix" {
+	cn.Changed.L = c.net
+	if kind == "unix" {
 		cn.page.reader = to.page.Reader()
 	}
 	c.conns = append(c.conns, cn)
 	to.run(func() {
-		cn.id = to.node.HandleAccept(to.clock(), network == "unix", cn.remote, &to.fx)
+		cn.id = to.node.HandleAccept(to.clock(), kind == "unix", cn.remote, &to.fx)
 		to.conns[cn.id] = cn
 		to.perform()
 	})
@@ -116,19 +113,19 @@ func (c *Cluster) connect(from, to *daemon, network string) (*conn, error) {
 }
 
 // isCut reports whether the network is split between the program and the daemon. Bytes then wait until it heals.
-func (cn *conn) isCut() bool { return cn.from.part != cn.to.part }
+func (cn *conn) isCut() bool { return cn.from.Part != cn.to.Part }
 
 // delay returns the delay of bytes.
 func (cn *conn) delay() time.Duration {
 	if cn.from != cn.to {
-		return networkTime + time.Duration(cn.rnd.Int64N(int64(networkTime)))
+		return network.LocalTime + time.Duration(cn.rnd.Int64N(int64(network.LocalTime)))
 	}
-	return networkTime/4 + time.Duration(cn.rnd.Int64N(int64(networkTime/4)))
+	return network.LocalTime/4 + time.Duration(cn.rnd.Int64N(int64(network.LocalTime/4)))
 }
 
 // push schedules the daemon's read of the program's output.
 func (cn *conn) push() {
-	if cn.pushing || cn.stalled || cn.over || cn.isCut() || len(cn.up) == 0 && !cn.closed {
+	if cn.pushing || cn.stalled || cn.over || cn.isCut() || len(cn.up) == 0 && !cn.Closed {
 		return
 	}
 	cn.pushing = true
@@ -142,7 +139,7 @@ func (cn *conn) push() {
 			n := d.node.HandleInput(d.clock(), cn.id, cn.up, &d.fx)
 			cn.stalled = n < len(cn.up)
 			cn.up = slices.Delete(cn.up, 0, n)
-			cn.changed.Broadcast()
+			cn.Changed.Broadcast()
 		} else {
 			cn.over = true
 			delete(d.conns, cn.id)
@@ -180,7 +177,7 @@ func (cn *conn) pull() {
 		return
 	}
 	cn.arriving = true
-	cn.c.after(cn.delay(), func() {
+	cn.c.net.After(cn.delay(), func() {
 		cn.arriving = false
 		if cn.isCut() {
 			return
@@ -188,7 +185,7 @@ func (cn *conn) pull() {
 		cn.in = append(cn.in, cn.down...)
 		cn.down, cn.eof = cn.down[:0], cn.over
 		cn.forget()
-		cn.changed.Broadcast()
+		cn.Changed.Broadcast()
 	})
 }
 
@@ -197,7 +194,7 @@ func (cn *conn) end() {
 	if !cn.over {
 		cn.over, cn.up = true, nil
 		delete(cn.to.conns, cn.id)
-		cn.changed.Broadcast()
+		cn.Changed.Broadcast()
 		cn.pull()
 	}
 }
@@ -214,20 +211,20 @@ func (d *daemon) checkSuspect(id uint64) {
 
 // forget removes the connection from the cluster, when both ends know that it is over.
 func (cn *conn) forget() {
-	if i := slices.Index(cn.c.conns, cn); i >= 0 && cn.over && (cn.eof || cn.closed) {
+	if i := slices.Index(cn.c.conns, cn); i >= 0 && cn.over && (cn.eof || cn.Closed) {
 		cn.c.conns = slices.Delete(cn.c.conns, i, i+1)
 	}
 }
 
 // Read implements [net.Conn].
 func (cn *conn) Read(b []byte) (int, error) {
-	cn.c.mu.Lock()
-	defer cn.c.mu.Unlock()
+	cn.c.net.Lock()
+	defer cn.c.net.Unlock()
 	for {
 		switch {
-		case cn.closed:
+		case cn.Closed:
 			return 0, net.ErrClosed
-		case cn.reads.passed():
+		case cn.Reads.Passed():
 			return 0, os.ErrDeadlineExceeded
 		case len(cn.in) > 0 || len(b) == 0:
 			n := copy(b, cn.in)
@@ -242,27 +239,27 @@ func (cn *conn) Read(b []byte) (int, error) {
 			return n, nil
 		case cn.eof:
 			return 0, io.EOF
-		case cn.c.stopped:
-			return 0, errStopped
+		case cn.c.net.Stopped:
+			return 0, network.ErrStopped
 		}
-		cn.changed.Wait()
+		cn.Changed.Wait()
 	}
 }
 
 // Write implements [net.Conn].
 func (cn *conn) Write(b []byte) (written int, err error) {
-	cn.c.mu.Lock()
-	defer cn.c.mu.Unlock()
+	cn.c.net.Lock()
+	defer cn.c.net.Unlock()
 	for {
 		switch {
-		case cn.closed:
+		case cn.Closed:
 			return written, net.ErrClosed
-		case cn.writes.passed():
+		case cn.Writes.Passed():
 			return written, os.ErrDeadlineExceeded
 		case cn.over && !cn.isCut():
 			return written, syscall.EPIPE
-		case cn.c.stopped:
-			return written, errStopped
+		case cn.c.net.Stopped:
+			return written, network.ErrStopped
 		}
 		n := min(len(b), max(connBytes-len(cn.up), 0))
 		if !cn.over { // else the program notices the end when the network heals
@@ -273,16 +270,16 @@ func (cn *conn) Write(b []byte) (written int, err error) {
 		if len(b) == 0 {
 			return written, nil
 		}
-		cn.changed.Wait()
+		cn.Changed.Wait()
 	}
 }
 
 // Close implements [net.Conn]. The daemon still receives all written bytes.
 func (cn *conn) Close() error {
-	cn.c.mu.Lock()
-	defer cn.c.mu.Unlock()
-	if !cn.closed {
-		cn.markClosed()
+	cn.c.net.Lock()
+	defer cn.c.net.Unlock()
+	if !cn.Closed {
+		cn.MarkClosed()
 		cn.push()
 		cn.forget()
 	}
@@ -291,8 +288,10 @@ func (cn *conn) Close() error {
 
 // LocalAddr implements [net.Conn].
 func (cn *conn) LocalAddr() net.Addr {
-	return addr{cn.network, net.JoinHostPort(cn.from.name, strconv.Itoa(int(cn.remote.Port())))}
+	return network.Addr{Kind: cn.kind, Text: net.JoinHostPort(cn.from.Name, strconv.Itoa(int(cn.remote.Port())))}
 }
 
 // RemoteAddr implements [net.Conn].
-func (cn *conn) RemoteAddr() net.Addr { return addr{cn.network, cn.to.name + ":" + portText} }
+func (cn *conn) RemoteAddr() net.Addr {
+	return network.Addr{Kind: cn.kind, Text: cn.to.Name + ":" + portText}
+}

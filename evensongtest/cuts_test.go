@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/replica"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -71,7 +72,7 @@ func (c cuts) hasMajority(voters []int) bool {
 func (s *stage) setCuts(c cuts) {
 	s.locked(func() {
 		for _, d := range s.daemons {
-			d.faults.drops = func(from, to *daemon) bool { return c[from.i][to.i] }
+			d.Drops = func(from, to *network.Machine) bool { return c[from.Index][to.Index] }
 		}
 	})
 }
@@ -81,7 +82,7 @@ func (s *stage) working() (daemons []int) {
 	s.locked(func() {
 		for _, d := range s.daemons {
 			if d.node.Replica().State() == replica.StateStarted {
-				daemons = append(daemons, d.i)
+				daemons = append(daemons, d.Index)
 			}
 		}
 	})

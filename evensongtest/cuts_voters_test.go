@@ -25,7 +25,7 @@ func (s *stage) changeVoter(voters []int, i int) []int {
 	}
 	s.locked(func() {
 		d.fx.Reset()
-		if err := change(d.clock(), s.daemons[i].name, &d.fx); err != nil {
+		if err := change(d.clock(), s.daemons[i].Name, &d.fx); err != nil {
 			s.t.Errorf("change of the voter %d: %v", i, err)
 		}
 		d.perform()

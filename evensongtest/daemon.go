@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 
 	"evensong/internal/proto/dataserver"
@@ -18,16 +19,13 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/ring"
 	"evensong/internal/shared/shm"
+	"evensong/internal/sim/network"
 	"evensong/internal/sim/virtual"
 )
 
 const (
-	// diskTime is how long a write to disk takes.
-	diskTime = 200 * time.Microsecond
 	// applyTime bounds how long committed updates wait until the daemon applies them.
 	applyTime = 300 * time.Microsecond
-	// socketBytes of datagrams wait for a paused daemon. It loses the others, as with a kernel.
-	socketBytes = 208 << 10
 	// slicesAtOnce bounds the output that a daemon writes to a connection at once.
 	slicesAtOnce = 64
 )
@@ -35,10 +33,8 @@ const (
 // daemon is a machine with its disk and at most one daemon process on it. The process is the code of the real daemon
 // without its sockets, clock and files. The mutex of the cluster guards it.
 type daemon struct {
-	c    *Cluster
-	i    int // place in the cluster
-	name string
-	part int // the daemon reaches the daemons of the same part
+	*network.Machine
+	c *Cluster
 
 	faults  faults
 	directs int // packets outside the order that the machine has sent
@@ -50,9 +46,7 @@ type daemon struct {
 	life     int // counts starts
 	born     time.Duration
 	timerAt  time.Duration // of the scheduled call of Advance; zero: none
-	paused   bool
-	waiting  []func() // events during a pause of the process
-	socket   int      // bytes of datagrams that wait for it
+	socket   int           // bytes of datagrams that wait during a pause
 	conns    map[uint64]*conn
 	outputs  []uint64 // connections with bytes to write
 	fx       node.Effects
@@ -69,27 +63,43 @@ type daemon struct {
 	snapshot *replica.Snapshot     // the last one that was written beside it
 }
 
-// endless is the space of a disk. Only the fault fullDisk lets a write fail.
+// faults has the faults of a daemon that its machine does not describe. Only the tests of this package set them.
+type faults struct {
+	over      bool                // a fault that repeats has ended
+	replaced  uint64              // how often the machine has got an empty disk
+	configure func(*node.Config)  // changes the configuration of the next processes; nil: none does
+	observe   func(*node.Effects) // sees the effects of each input before the network does; nil: none does
+}
+
+// writeError returns the error of a write to disk.
+func (d *daemon) writeError() error {
+	if d.FullDisk {
+		return syscall.ENOSPC
+	}
+	return nil
+}
+
+// endless is the space of a disk. Only the fault FullDisk lets a write fail.
 var endless = persist.Space{Free: math.MaxInt64 / 4, Slack: persist.Slack}
 
 // clock returns the time of this process, which is never zero.
-func (d *daemon) clock() time.Duration { return d.c.now() - d.born + 1 }
+func (d *daemon) clock() time.Duration { return d.Net.Now() - d.born + 1 }
 
 // start starts a process with the files on the disk.
 func (d *daemon) start() {
 	c := d.c
 	d.life++
-	d.born = c.now()
+	d.born = c.net.Now()
 	d.timerAt = 0
 	d.status = ""
 	d.recorded = ""
-	d.me = evs.ProcID{Rank: uint16(d.i), Name: d.name, Inc: evs.Incarnation(c.rnd.Uint64() | 1)}
+	d.me = evs.ProcID{Rank: uint16(d.Index), Name: d.Name, Inc: evs.Incarnation(c.net.Rand.Uint64() | 1)}
 	d.conns = map[uint64]*conn{}
 	cfg := node.Config{
-		Me: d.me, Cluster: "test", Accelerated: true, Program: "evensongtest", Listeners: []string{d.name + ":" + portText},
+		Me: d.me, Cluster: "test", Accelerated: true, Program: "evensongtest", Listeners: []string{d.Name + ":" + portText},
 		Membership: membership.Config{Placed: true}, Stable: true, StoredRingSeq: d.ringSeq,
-		Started: uint64(c.begin.Add(d.born).UnixMicro()),
-		DataID:  uint64(d.i+1) + d.faults.replaced<<32, DataDurable: true, DataDurableState: d.durable,
+		Started: uint64(time.Now().UnixMicro()),
+		DataID:  uint64(d.Index+1) + d.faults.replaced<<32, DataDurable: true, DataDurableState: d.durable,
 		Disk: &persist.Config{Durable: true, Stored: d.durable != nil, Space: endless},
 	}
 	cfg.NewCluster = d.life == 1
@@ -97,7 +107,7 @@ func (d *daemon) start() {
 		cfg.KnownVoters = d.known
 	}
 	for _, o := range c.daemons {
-		cfg.Peers, cfg.Listed = append(cfg.Peers, virtual.Address(o.i)), append(cfg.Listed, o.name)
+		cfg.Peers, cfg.Listed = append(cfg.Peers, o.Addr), append(cfg.Listed, o.Name)
 	}
 	cfg.Ring.TokenTimeout, cfg.Membership.TokenTimeout = c.tokenTimeout, c.tokenTimeout
 	cfg.Ring.Tune = ring.DefaultTune
@@ -107,7 +117,7 @@ func (d *daemon) start() {
 	if c.usesTCP {
 		cfg.Ring.Larger = largerPacketBytes
 		cfg.Membership.Dials = true
-		cfg.Peers = slices.Delete(cfg.Peers, d.i, d.i+1) // a daemon does not dial itself
+		cfg.Peers = slices.Delete(cfg.Peers, d.Index, d.Index+1) // a daemon does not dial itself
 		d.closePort()
 		d.carrier = newCarrier(d)
 	}
@@ -118,13 +128,13 @@ func (d *daemon) start() {
 	if d.faults.configure != nil {
 		d.faults.configure(&cfg)
 	}
-	n, err := node.New(cfg, rand.New(rand.NewPCG(c.rnd.Uint64(), c.rnd.Uint64())), d.clock())
+	n, err := node.New(cfg, rand.New(rand.NewPCG(c.net.Rand.Uint64(), c.net.Rand.Uint64())), d.clock())
 	if err != nil {
 		panic("evensongtest: " + err.Error())
 	}
 	d.node = n
 	d.page = shm.NewWriter(make([]byte, shm.Size))
-	d.server, d.inputs = dataserver.New(c.rnd.Uint64()), nil
+	d.server, d.inputs = dataserver.New(c.net.Rand.Uint64()), nil
 	d.fx.Reset()
 	n.Start(d.clock(), &d.fx)
 	d.perform()
@@ -132,7 +142,7 @@ func (d *daemon) start() {
 
 // crash ends the process. Its connections end, too.
 func (d *daemon) crash() {
-	d.node, d.paused, d.waiting, d.socket, d.outputs = nil, false, nil, 0, nil
+	d.node, d.socket, d.outputs = nil, 0, nil
 	d.closePort()
 	for _, cn := range slices.Clone(d.c.conns) {
 		if cn.to == d {
@@ -143,29 +153,24 @@ func (d *daemon) crash() {
 
 // closePort ends the connections with other daemons.
 func (d *daemon) closePort() {
+	d.EndDaemon()
 	if d.carrier != nil {
-		d.carrier.exit()
+		d.c.exits.Go(d.carrier.port.Close) // it needs the mutex
 		d.carrier = nil
 	}
 }
 
 // resume ends a pause of the process, and delivers the waiting events.
 func (d *daemon) resume() {
-	waiting := d.waiting
-	d.paused, d.waiting, d.socket = false, nil, 0
-	if d.carrier != nil {
-		d.carrier.resume()
-	}
-	for _, do := range waiting {
-		do()
-	}
+	d.socket = 0
+	d.Resume()
 	d.advance()
 }
 
 // after schedules an action of the process. After a crash, it does nothing.
 func (d *daemon) after(delay time.Duration, do func()) {
 	life := d.life
-	d.c.after(delay, func() {
+	d.Net.After(delay, func() {
 		if d.life == life {
 			d.run(do)
 		}
@@ -174,19 +179,15 @@ func (d *daemon) after(delay time.Duration, do func()) {
 
 // run performs an action of the process. After a pause, it performs the waiting ones.
 func (d *daemon) run(do func()) {
-	switch {
-	case d.node == nil:
-	case d.paused:
-		d.waiting = append(d.waiting, do)
-	default:
-		do()
+	if d.node != nil {
+		d.Run(do)
 	}
 }
 
 // receive takes a datagram from the network.
 func (d *daemon) receive(from netip.AddrPort, b []byte) {
-	if d.paused {
-		if d.socket+len(b) > socketBytes {
+	if d.Paused {
+		if d.socket+len(b) > network.SocketBytes {
 			return
 		}
 		d.socket += len(b)
@@ -219,7 +220,7 @@ func (d *daemon) arm() {
 	if deadline == 0 {
 		return
 	}
-	now := d.c.now()
+	now := d.Net.Now()
 	at := max(d.born+deadline-1, now)
 	if d.timerAt != 0 && d.timerAt <= at {
 		return
@@ -243,29 +244,29 @@ func (d *daemon) perform() {
 		}
 		d.send(fx.Sends)
 		for _, s := range fx.Stores {
-			d.after(d.faults.writeTime(), func() {
-				if !d.faults.fullDisk {
+			d.after(d.WriteTime(), func() {
+				if !d.FullDisk {
 					d.ringSeq = max(d.ringSeq, s.RingSeq)
 				}
-				d.node.HandleStored(d.clock(), s.ID, d.faults.writeError(), &d.fx)
+				d.node.HandleStored(d.clock(), s.ID, d.writeError(), &d.fx)
 				d.perform()
 			})
 		}
-		if fx.KnownVoters != nil && !d.faults.fullDisk {
+		if fx.KnownVoters != nil && !d.FullDisk {
 			d.known = *fx.KnownVoters
 		}
 		d.performDisk(fx)
 		if len(d.inputs) == 0 && len(fx.Data) > 0 {
-			d.after(time.Duration(d.c.rnd.Int64N(int64(applyTime))), d.apply)
+			d.after(time.Duration(d.Net.Rand.Int64N(int64(applyTime))), d.apply)
 		}
 		d.inputs = append(d.inputs, fx.Data...)
 		for i := range fx.Data {
 			if fx.Data[i].Kind == dataserver.InputStatus {
-				d.c.history.data(d, &fx.Data[i].Status)
+				d.recordData(&fx.Data[i].Status)
 			}
 		}
 		for i := range fx.Notes {
-			d.c.history.note(d, &fx.Notes[i])
+			d.record(&fx.Notes[i])
 		}
 		for _, id := range fx.Resumes {
 			if cn := d.conns[id]; cn != nil {
@@ -314,8 +315,8 @@ func (d *daemon) apply() {
 // performDisk begins the writes and snapshots of an input.
 func (d *daemon) performDisk(fx *node.Effects) {
 	for _, w := range fx.Writes {
-		d.after(d.faults.writeTime(), func() {
-			result := persist.Result{Err: d.faults.writeError(), Full: d.faults.fullDisk, Space: endless}
+		d.after(d.WriteTime(), func() {
+			result := persist.Result{Err: d.writeError(), Full: d.FullDisk, Space: endless}
 			if result.Err == nil {
 				d.write(&w)
 			}
@@ -324,9 +325,9 @@ func (d *daemon) performDisk(fx *node.Effects) {
 		})
 	}
 	for _, s := range fx.Snapshots {
-		d.after(d.faults.writeTime(), func() {
+		d.after(d.WriteTime(), func() {
 			d.snapshot = s.Snapshot
-			d.node.HandleSnapshotWritten(d.clock(), d.faults.writeError(), &d.fx)
+			d.node.HandleSnapshotWritten(d.clock(), d.writeError(), &d.fx)
 			d.perform()
 		})
 	}
@@ -358,7 +359,7 @@ func (d *daemon) settled() bool {
 	}
 	n := 0
 	for _, o := range d.c.daemons {
-		if o.node == nil || o.paused || o.part != d.part {
+		if o.node == nil || o.Paused || o.Part != d.Part {
 			continue
 		}
 		switch {
@@ -375,7 +376,7 @@ func (d *daemon) settled() bool {
 // staysOut reports whether the daemon is kept out of the membership because it is late.
 func (d *daemon) staysOut() bool {
 	return slices.ContainsFunc(d.c.daemons, func(o *daemon) bool {
-		isInReach := o.node != nil && !o.paused && o.part == d.part
+		isInReach := o.node != nil && !o.Paused && o.Part == d.Part
 		return isInReach && slices.Contains(o.node.Order().Detector().Late(o.clock()), d.me.Name)
 	})
 }
@@ -398,14 +399,14 @@ func (d *daemon) send(sends []packet.Send) {
 func (c *Cluster) sendUDP(from *daemon, s *packet.Send) {
 	for _, addr := range s.To {
 		i := virtual.Index(addr, len(c.daemons))
-		if i < 0 || i == from.i || c.daemons[i].part != from.part || loses(from, c.daemons[i]) {
+		if i < 0 || i == from.Index {
 			continue
 		}
 		to := c.daemons[i]
 		b := append([]byte(nil), s.Bytes...)
-		took, arrives := c.travelTime(from, to, len(b))
+		took, arrives := from.Send(to.Machine, len(b))
 		if arrives {
-			c.after(took, func() { to.receive(virtual.Address(from.i), b) })
+			c.net.After(took, func() { to.receive(from.Addr, b) })
 		}
 		if arrives && c.refuses && to.node == nil {
 			from.after(2*took, func() { from.handleRefusal(addr) })

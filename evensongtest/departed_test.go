@@ -27,14 +27,13 @@ func startWithoutFile(t *testing.T) *Cluster {
 
 // addDaemons starts further daemons with the settings of the first one, and returns their names.
 func (c *Cluster) addDaemons(n int) (names []string) {
-	c.mu.Lock()
+	c.net.Lock()
 	for range n {
-		d := &daemon{c: c, i: len(c.daemons), name: fmt.Sprint("n", len(c.daemons))}
+		d := c.add(fmt.Sprint("n", len(c.daemons)))
 		d.faults.configure = c.daemons[0].faults.configure
-		c.daemons, names = append(c.daemons, d), append(names, d.name)
+		names = append(names, d.Name)
 	}
-	c.links = make([]link, len(c.daemons)*len(c.daemons))
-	c.mu.Unlock()
+	c.net.Unlock()
 	c.Restart(names...)
 	return names
 }
@@ -113,7 +112,7 @@ func TestLateNonVoters(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			for _, voter := range c.daemons[:3] {
 				for _, d := range c.daemons[3:] {
-					c.SetDelay(voter.name, d.name, 500*time.Millisecond)
+					c.SetDelay(voter.Name, d.Name, 500*time.Millisecond)
 				}
 			}
 			time.Sleep(30 * time.Second)
@@ -125,7 +124,7 @@ func TestLateNonVoters(t *testing.T) {
 }
 
 func departedAt(d *daemon) []peers.Departure {
-	d.c.mu.Lock()
-	defer d.c.mu.Unlock()
+	d.Net.Lock()
+	defer d.Net.Unlock()
 	return d.node.Order().Table().Departed()
 }

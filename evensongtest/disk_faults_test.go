@@ -126,7 +126,7 @@ func (x *diskTrial) heal() {
 	x.locked(func() { x.isQuiet = false })
 	for _, m := range x.members {
 		x.startDaemon(m)
-		x.c.inject(func(d *daemon) { d.faults.drops, d.faults.slowDisk = nil, 0 }, m.daemon)
+		x.c.inject(func(d *daemon) { d.Drops, d.SlowDisk = nil, 0 }, m.daemon)
 		x.locked(func() { m.volume.applyTime, m.volume.restoreTime = 0, 0 })
 		x.start(m, false)
 	}
@@ -152,9 +152,9 @@ func (x *diskTrial) awaitService(rule string, members ...*diskMember) {
 
 func (x *diskTrial) awaitDaemons(what string, holds func(*daemon) bool) {
 	for begin := time.Now(); ; time.Sleep(pollTime) {
-		x.c.mu.Lock()
+		x.c.net.Lock()
 		isMet := !slices.ContainsFunc(x.c.daemons, func(d *daemon) bool { return !holds(d) })
-		x.c.mu.Unlock()
+		x.c.net.Unlock()
 		if isMet {
 			return
 		}
@@ -186,12 +186,12 @@ func (x *diskTrial) partition(alone *diskMember) {
 		x.note("cut %s off", alone.name)
 		x.count("partition")
 	}
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.c.net.Lock()
+	defer x.c.net.Unlock()
 	for _, m := range x.members {
-		m.part = 0
+		m.Part = 0
 		if m == alone {
-			m.part = 1
+			m.Part = 1
 		}
 	}
 	for _, cn := range x.c.conns {
@@ -201,11 +201,11 @@ func (x *diskTrial) partition(alone *diskMember) {
 }
 
 func (x *diskTrial) startDaemon(m *diskMember) {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.c.net.Lock()
+	defer x.c.net.Unlock()
 	if m.node == nil {
 		m.start()
-	} else if m.paused {
+	} else if m.Paused {
 		m.resume()
 	}
 }
@@ -261,14 +261,14 @@ func (x *diskTrial) storm(members []*diskMember) {
 			x.c.inject((*daemon).crash, m.daemon)
 		case 7:
 			x.note("pause the daemon %s", m.name)
-			x.c.inject(func(d *daemon) { d.paused = d.node != nil }, m.daemon)
+			x.c.inject(func(d *daemon) { d.Paused = d.node != nil }, m.daemon)
 		case 8:
 			x.stop(m)
 			x.start(m, false)
 		case 9:
 			x.note("slow the daemon %s down", m.name)
 			x.c.inject(lossy(0.2, true, false), m.daemon)
-			x.c.inject(func(d *daemon) { d.faults.slowDisk = 300 * time.Millisecond }, m.daemon)
+			x.c.inject(func(d *daemon) { d.SlowDisk = 300 * time.Millisecond }, m.daemon)
 		case 10:
 			x.note("slow the store of %s down", m.name)
 			x.locked(func() { m.volume.applyTime, m.volume.restoreTime = x.upTo(time.Second/4), x.upTo(time.Second) })

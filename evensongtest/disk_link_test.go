@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -33,12 +34,12 @@ func playNarrowTransfer(t *testing.T, seed uint64, queue time.Duration) {
 	x := newDiskTrial(t, seed, map[string]int{})
 	x.logBytes = 4 * smallLog
 	x.startDaemons(Config{Seed: seed, Delay: trip / 2})
-	x.c.inject(func(d *daemon) { d.faults.uplink = &lane{byteTime: byteTime, queue: queue} }, x.c.daemons...)
+	x.c.inject(func(d *daemon) { d.Uplink = &network.Lane{ByteTime: byteTime, Queue: queue} }, x.c.daemons...)
 	x.heal()
 	x.awaitTrims("LIVE", 0)
 	var holders []*term
 	for _, d := range x.c.daemons {
-		holders = append(holders, newProgram(t, x.c, d).hold(d.name))
+		holders = append(holders, newProgram(t, x.c, d).hold(d.Name))
 	}
 	m := x.shuffled()[0]
 	x.stop(m)
@@ -50,11 +51,11 @@ func playNarrowTransfer(t *testing.T, seed uint64, queue time.Duration) {
 	begin, writes := time.Now(), -x.visibleNow()
 	var wait time.Duration
 	for isOver := false; !isOver && time.Since(begin) < repairTime; time.Sleep(pollTime) {
-		x.c.mu.Lock()
+		x.c.net.Lock()
 		for _, d := range x.c.daemons {
-			wait = max(wait, d.faults.uplink.freeAt-x.c.now())
+			wait = max(wait, d.Uplink.FreeAt-x.c.net.Now())
 		}
-		x.c.mu.Unlock()
+		x.c.net.Unlock()
 		x.locked(func() { isOver = m.volume.restored > 0 })
 	}
 	took := time.Since(begin)

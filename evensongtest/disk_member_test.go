@@ -91,7 +91,7 @@ func (x *diskTrial) start(m *diskMember, mayStop bool) {
 	r := &memberRun{ledger: l, memberSetup: m.memberSetup, machine: m.daemon, mayStop: mayStop}
 	r.done = make(chan struct{})
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.streams = x.c.Streams(m.daemon.name, streamsPort+m.port)
+	r.streams = x.c.Streams(m.daemon.Name, streamsPort+m.port)
 	x.locked(func() { m.volume.owner = m.name })
 	m.run = r
 	go x.program(r, rand.New(rand.NewPCG(x.rnd.Uint64(), 0)))

@@ -197,10 +197,10 @@ func (x *rosterTrial) recoverAndRemove() {
 	keeper := x.c.daemons[x.rnd.IntN(len(x.c.daemons))]
 	for _, d := range x.c.daemons {
 		if d != keeper {
-			x.wipeDaemon(&diskMember{daemon: d, name: d.name})
+			x.wipeDaemon(&diskMember{daemon: d, name: d.Name})
 		}
 	}
-	x.recoverFrom(keeper.name)
+	x.recoverFrom(keeper.Name)
 	for _, gone := range m[:lost] {
 		x.startWaiting(survivors...)
 		x.checkLag(survivors[0])
@@ -320,9 +320,9 @@ func (x *rosterTrial) judgeFork(victim *diskMember, others []*diskMember) {
 		x.startWaiting(others...)
 		x.stopAll(others...)
 		for _, d := range x.c.daemons[1:] {
-			x.wipeDaemon(&diskMember{daemon: d, name: d.name})
+			x.wipeDaemon(&diskMember{daemon: d, name: d.Name})
 		}
-		x.recoverFrom(x.c.daemons[0].name)
+		x.recoverFrom(x.c.daemons[0].Name)
 	}
 	if mode != 1 {
 		x.start(victim, true)
@@ -365,7 +365,7 @@ func (x *rosterTrial) deleteMachine() {
 
 // importLog imports an old export beside the writes, and then a current one in place of a deleted log.
 func (x *rosterTrial) importLog() {
-	conn := x.c.Dial(x.c.daemons[0].name, client.WithMembership(false))
+	conn := x.c.Dial(x.c.daemons[0].Name, client.WithMembership(false))
 	s := dataclient.NewSession(conn)
 	export := func() *bytes.Buffer {
 		var file bytes.Buffer

@@ -204,12 +204,12 @@ func (x *rosterTrial) awaitQuiet() {
 
 // cutOff cuts a daemon off, or with nil heals the network.
 func (x *rosterTrial) cutOff(alone *daemon) {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.c.net.Lock()
+	defer x.c.net.Unlock()
 	for _, d := range x.c.daemons {
-		d.part = 0
+		d.Part = 0
 		if d == alone {
-			d.part = 1
+			d.Part = 1
 		}
 	}
 	for _, cn := range x.c.conns {
@@ -223,10 +223,10 @@ func (x *rosterTrial) disturb() {
 	m := x.present[x.rnd.IntN(len(x.present))]
 	switch x.rnd.IntN(7) {
 	case 0:
-		x.note("cut %s off", m.daemon.name)
+		x.note("cut %s off", m.daemon.Name)
 		x.cutOff(m.daemon)
 	case 1:
-		x.note("crash the daemon %s", m.daemon.name)
+		x.note("crash the daemon %s", m.daemon.Name)
 		x.c.inject((*daemon).crash, m.daemon)
 	case 2, 3:
 		if m.run != nil {
@@ -301,8 +301,8 @@ func (x *rosterTrial) checkRoster(state *data.State) {
 
 // overview returns the description of the state machine at a daemon with a quorum.
 func (x *diskTrial) overview() (o disklog.Overview) {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.c.net.Lock()
+	defer x.c.net.Unlock()
 	for _, d := range x.c.daemons {
 		if d.node != nil && d.node.DataStatus().Commits {
 			state := d.server.State()
@@ -347,7 +347,7 @@ func (x *rosterTrial) loseMinority() {
 		x.kill(victim, true)
 		x.moveAside(victim)
 	}
-	x.wipeDaemon(&diskMember{daemon: m[0].daemon, name: m[0].daemon.name})
+	x.wipeDaemon(&diskMember{daemon: m[0].daemon, name: m[0].daemon.Name})
 }
 
 // oust removes a stopped member as an operator does.

@@ -98,7 +98,7 @@ func (x *diskTrial) startDaemons(config Config) {
 	x.c = config.Start(x.t, diskMembers...)
 	x.t.Cleanup(x.end)
 	for _, d := range x.c.daemons {
-		x.members = append(x.members, &diskMember{daemon: d, name: d.name, volume: x.newVolume()})
+		x.members = append(x.members, &diskMember{daemon: d, name: d.Name, volume: x.newVolume()})
 	}
 	x.c.inject(x.observe, x.c.daemons...)
 }
@@ -331,8 +331,8 @@ func (x *diskTrial) checkBase(state *data.State) {
 // keptBy returns how many operations of the history a daemon's log has. After a recovery, other operations can follow
 // them, which only that daemon had received.
 func (x *diskTrial) keptBy(d *daemon) (count int) {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.c.net.Lock()
+	defer x.c.net.Unlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	value, _ := d.server.State().Value(diskSpace, diskName, update.BaseKey)

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -41,8 +42,8 @@ func (s shape) start(t *testing.T, cfg Config) *Cluster {
 
 // askDetector returns a result of a daemon's failure detector.
 func askDetector[T any](d *daemon, ask func(*detect.Detector) T) T {
-	d.c.mu.Lock()
-	defer d.c.mu.Unlock()
+	d.Net.Lock()
+	defer d.Net.Unlock()
 	return ask(d.node.Order().Detector())
 }
 
@@ -52,19 +53,19 @@ func configurationAt(d *daemon) evs.Configuration {
 
 // inject begins a fault at some daemons.
 func (c *Cluster) inject(begin func(*daemon), daemons ...*daemon) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.net.Lock()
+	defer c.net.Unlock()
 	for _, d := range daemons {
-		c.history.add("", "a fault begins or ends at "+d.name)
+		c.net.History.Add("", "a fault begins or ends at "+d.Name)
 		begin(d)
 	}
 }
 
 // hasLogged reports whether a recent line of the history contains a text.
 func (c *Cluster) hasLogged(text string) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(c.history.lines, func(l line) bool { return strings.Contains(l.text, text) })
+	c.net.Lock()
+	defer c.net.Unlock()
+	return slices.ContainsFunc(c.net.History.Lines, func(l network.Line) bool { return strings.Contains(l.Text, text) })
 }
 
 // span returns the long time if EVENSONG_SEEDS chooses the seeds, and otherwise the short one.

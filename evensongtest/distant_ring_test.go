@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/node"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
@@ -48,10 +49,10 @@ func startDistantRing(t *testing.T, trip time.Duration, isDurable bool) *distant
 }
 
 func (r *distantRing) lose(share float64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.net.Lock()
+	defer r.net.Unlock()
 	for _, d := range r.daemons {
-		d.faults.drops = func(from, _ *daemon) bool { return from == d && r.rnd.Float64() < share }
+		d.Drops = func(from, _ *network.Machine) bool { return from == d.Machine && r.net.Rand.Float64() < share }
 	}
 }
 
@@ -160,7 +161,7 @@ func TestDistantNarrowLink(t *testing.T) {
 	for _, trip := range testlong.Cases(t, 3, millis(20, 60, 100)) {
 		synctest.Test(t, func(t *testing.T) {
 			r := startDistantRing(t, trip, false)
-			r.inject(func(d *daemon) { d.faults.out = lane{byteTime: byteTime, queue: time.Second} }, r.daemons[0])
+			r.inject(func(d *daemon) { d.Out = network.Lane{ByteTime: byteTime, Queue: time.Second} }, r.daemons[0])
 			first := configurationAt(r.daemons[1]).ID
 			puts := r.keepBusy(1, 64, strings.Repeat("v", valueBytes))
 			time.Sleep(length)

@@ -147,7 +147,7 @@ var recoveredRow = flappingRow{"recovered", Config{}, 5, func(s *stage) {
 	usual := s.tokenTimeoutAt(sound)
 	s.stall(s.daemons[1], 0, 600*ms)
 	s.stall(s.daemons[1], time.Second, 600*ms)
-	s.locked(func() { s.after(3*time.Second, s.daemons[4].crash) })
+	s.locked(func() { s.net.After(3*time.Second, s.daemons[4].crash) })
 	for range 70 {
 		time.Sleep(100 * ms)
 		got := s.tokenTimeoutAt(sound)
@@ -183,7 +183,7 @@ func neededRows() (rows []flappingRow) {
 	}{
 		"hung":      {hang, maxPause},
 		"crashed":   {(*daemon).crash, maxPause},
-		"full disk": {func(d *daemon) { d.faults.fullDisk = true }, maxPauseNeeded},
+		"full disk": {func(d *daemon) { d.FullDisk = true }, maxPauseNeeded},
 		"empty disk": {func(d *daemon) {
 			d.crash()
 			d.durable = nil
@@ -200,8 +200,8 @@ func neededRows() (rows []flappingRow) {
 			s.update(m, 20*ms, 6*time.Second)
 			for _, d := range []*daemon{sound, flapping} {
 				got := s.flappingAt(d)
-				if !slices.Equal(got, []string{flapping.name}) {
-					s.miss("%s says that %q flap", d.name, got)
+				if !slices.Equal(got, []string{flapping.Name}) {
+					s.miss("%s says that %q flap", d.Name, got)
 				}
 			}
 			s.locked(func() { row.fail(failing) })
@@ -224,7 +224,7 @@ func TestLossyDaemonVotes(t *testing.T) {
 			m := s.numbers(s.daemons[(seed+1)%3])
 			s.locked(func() { lossy(0.45, true, false)(s.daemons[seed%3]) })
 			s.update(m, 50*ms, 6*time.Second)
-			s.locked(func() { s.daemons[(seed+2)%3].faults.fullDisk = true })
+			s.locked(func() { s.daemons[(seed+2)%3].FullDisk = true })
 			pauses = append(pauses, s.update(m, 50*ms, 10*time.Second).longest())
 		})
 	}
@@ -325,7 +325,7 @@ var verdictsRow = flappingRow{"quick verdicts", Config{}, 3, func(s *stage) {
 	if changes > 24 {
 		s.t.Errorf("seed %d: LIVE-13: %d changes in 12 s", s.seed, changes)
 	}
-	s.join(s.Dial(stalling.name))
+	s.join(s.Dial(stalling.Name))
 	s.update(m, 10*ms, time.Second)
 	if s.members(sound) != 3 {
 		s.miss("the daemon of a group member has not returned within 1 s")

@@ -107,13 +107,13 @@ func (x *keyedTrial) inject(m *keyedMember, version int) {
 	length := x.within(2500 * ms)
 	switch x.rnd.IntN(7) {
 	case 0:
-		x.Partition(m.name)
+		x.Partition(m.Name)
 		time.Sleep(length)
 		x.Heal()
 	case 1:
-		x.Crash(m.name)
+		x.Crash(m.Name)
 		time.Sleep(length)
-		x.Restart(m.name)
+		x.Restart(m.Name)
 	case 2:
 		x.stall(m.daemon, 0, length/4)
 		time.Sleep(length/4 + ms)
@@ -131,7 +131,7 @@ func (x *keyedTrial) inject(m *keyedMember, version int) {
 	case 6:
 		x.wantProgress()
 		x.cut(m, time.Second)
-		x.fillLog(x.members[x.other(m.daemon).i])
+		x.fillLog(x.members[x.other(m.daemon).Index])
 	}
 }
 
@@ -173,7 +173,7 @@ func (x *keyedTrial) upgrade() {
 		x.calls.Go(func() { _ = x.write(p, keyedWrite{Keys: []int{key}, Naming: 1}) })
 	}
 	if isPartition {
-		x.Partition(straggler.name)
+		x.Partition(straggler.Name)
 	}
 	time.Sleep(away)
 	x.Heal()

@@ -96,7 +96,7 @@ func (x *keyedTrial) guarded(do func()) {
 func (x *keyedTrial) violate(format string, args ...any) {
 	if !x.t.Failed() {
 		x.t.Errorf(format, args...)
-		x.locked(func() { x.history.add("", "the checker fails") })
+		x.locked(func() { x.net.History.Add("", "the checker fails") })
 	}
 }
 
@@ -132,7 +132,7 @@ func (x *keyedTrial) cut(m *keyedMember, length time.Duration) {
 	m.heldUntil.Store(time.Now().Add(length).UnixNano())
 	var own []*conn
 	x.locked(func() {
-		x.history.add("", "cut the program at "+m.name+" off for "+length.String())
+		x.net.History.Add("", "cut the program at "+m.Name+" off for "+length.String())
 		own = slices.DeleteFunc(slices.Clone(x.conns), func(cn *conn) bool { return cn.from != m.daemon })
 	})
 	for _, cn := range own {
@@ -143,11 +143,11 @@ func (x *keyedTrial) cut(m *keyedMember, length time.Duration) {
 // setRight lets the clients of a daemon read, or takes that right away.
 func (x *keyedTrial) setRight(m *keyedMember, mayRead bool) {
 	x.locked(func() {
-		cfg := x.configs[m.name]
+		cfg := x.configs[m.Name]
 		if !mayRead {
 			cfg.Session.Rules = &access.Rules{List: []access.Rule{{Allow: true, Points: access.PointsOf(access.Change)}}}
 		}
-		x.history.add("", "reload "+m.name)
+		x.net.History.Add("", "reload "+m.Name)
 		err := m.node.Reconfigure(m.clock(), cfg, &m.fx)
 		if err != nil {
 			x.t.Error(err)
@@ -166,11 +166,11 @@ func (x *keyedTrial) start(m *keyedMember, version int, load func(*keyedProgram,
 		options = append(options, replicated.WithBatchedOperations())
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &keyedProgram{ctx: ctx, name: m.name, version: version}
+	p := &keyedProgram{ctx: ctx, name: m.Name, version: version}
 	var rnd *rand.Rand
 	x.locked(func() {
 		rnd = rand.New(rand.NewPCG(x.rnd.Uint64(), 0))
-		x.history.add("", "start the program at "+m.name)
+		x.net.History.Add("", "start the program at "+m.Name)
 	})
 	done := inBackground(func() {
 		defer cancel()
@@ -179,7 +179,7 @@ func (x *keyedTrial) start(m *keyedMember, version int, load func(*keyedProgram,
 			defer p.space.Close()
 		}
 		if err != nil {
-			x.violate("LIVE: %s: %v", m.name, err)
+			x.violate("LIVE: %s: %v", m.Name, err)
 			return
 		}
 		x.guarded(func() { m.program = p })
@@ -221,10 +221,10 @@ func (x *keyedTrial) open(m *keyedMember, p *keyedProgram, options []replicated.
 
 func (x *keyedTrial) openStore(m *keyedMember, p *keyedProgram) error {
 	m.store.version, m.store.observe = p.version, x.observe
-	config := replicated.DiskConfig{Name: m.name, Dir: m.dir, LogBytes: x.logBytes}
-	config.Streams = x.Streams(m.name, streamsPort)
+	config := replicated.DiskConfig{Name: m.Name, Dir: m.dir, LogBytes: x.logBytes}
+	config.Streams = x.Streams(m.Name, streamsPort)
 	for _, d := range x.daemons {
-		config.Members = append(config.Members, d.name)
+		config.Members = append(config.Members, d.Name)
 	}
 	o, err := replicated.OpenDiskMachine(p.ctx, p.space, keyedName, &m.store, config)
 	p.do, p.object = o.Do, o
@@ -247,7 +247,7 @@ func (x *keyedTrial) await(m *keyedMember) (p *keyedProgram) {
 			return p
 		}
 		if x.t.Failed() || time.Since(begin) > time.Minute {
-			x.t.Fatalf("LIVE: the program at %s has no copy", m.name)
+			x.t.Fatalf("LIVE: the program at %s has no copy", m.Name)
 		}
 	}
 }

@@ -21,7 +21,7 @@ func TestLateBesideDistant(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 12) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newLateTrial(t, shape{3, true}, seed)
-			x.Dial(x.healthy[1].name)
+			x.Dial(x.healthy[1].Name)
 			x.inject(delayed(20*time.Millisecond, 20*time.Millisecond), x.healthy[1])
 			x.watch(2*time.Second, maxPause)
 			x.inject(delayed(250*time.Millisecond, 250*time.Millisecond), x.late)

@@ -37,11 +37,11 @@ func newLateTrial(t *testing.T, s shape, seed uint64) *lateTrial {
 	x.late = x.daemons[at]
 	x.healthy = slices.Delete(slices.Clone(x.daemons), at, at+1)
 	for _, d := range x.healthy[:2] {
-		x.holders = append(x.holders, newProgram(t, x.Cluster, d).hold(d.name))
+		x.holders = append(x.holders, newProgram(t, x.Cluster, d).hold(d.Name))
 	}
 	x.updates = newProgram(t, x.Cluster, x.healthy[0]).update(t, "k", new(atomic.Bool))
 	if seed/2%2 == 0 { // roll calls spare the daemon of this client
-		x.Dial(x.late.name)
+		x.Dial(x.late.Name)
 	}
 	time.Sleep(3*time.Second + time.Duration(seed%1200)*7*time.Millisecond)
 	return x
@@ -63,7 +63,7 @@ func (x *lateTrial) watch(length, pause time.Duration) {
 		x.t.Fatal("LIVE-16: a program at a healthy daemon has lost its lock")
 	}
 	longest := x.updates.note()
-	x.t.Logf("%d daemons, %s is late: the longest pause is %v", len(x.daemons), x.late.name, longest)
+	x.t.Logf("%d daemons, %s is late: the longest pause is %v", len(x.daemons), x.late.Name, longest)
 	if longest > pause {
 		x.t.Fatalf("LIVE-16: updates have paused for %v", longest)
 	}
@@ -91,12 +91,12 @@ func (x *lateTrial) expect(when string, isIn bool) {
 	}
 	var want []string
 	if !isIn {
-		want = []string{x.late.name}
+		want = []string{x.late.Name}
 	}
 	for _, d := range []*daemon{x.healthy[0], x.late} {
 		got := askDetector(d, func(m *detect.Detector) []string { return m.Late(d.clock()) })
 		if !slices.Equal(got, want) {
-			x.t.Fatalf("LIVE-16: %s, %s reports %v as late", when, d.name, got)
+			x.t.Fatalf("LIVE-16: %s, %s reports %v as late", when, d.Name, got)
 		}
 	}
 }
@@ -148,8 +148,8 @@ func TestLateOnOnePath(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 12) {
 		synctest.Test(t, func(t *testing.T) {
 			x := newLateTrial(t, shape{members: 3}, 6*seed)
-			x.SetDelay(x.late.name, x.healthy[0].name, 40*time.Millisecond)
-			x.SetDelay(x.late.name, x.healthy[1].name, 100*time.Millisecond)
+			x.SetDelay(x.late.Name, x.healthy[0].Name, 40*time.Millisecond)
+			x.SetDelay(x.late.Name, x.healthy[1].Name, 100*time.Millisecond)
 			x.watch(3*time.Second, maxPause)
 			x.inject(hang, x.late)
 			x.watch(time.Second, maxPause)
@@ -167,7 +167,7 @@ func TestLateDaemonIsNeeded(t *testing.T) {
 	faults := map[string][2]func(*daemon){
 		"crash":     {(*daemon).crash, (*daemon).start},
 		"hang":      {hang, (*daemon).resume},
-		"full disk": {func(d *daemon) { d.faults.fullDisk = true }, nil},
+		"full disk": {func(d *daemon) { d.FullDisk = true }, nil},
 	}
 	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
@@ -249,7 +249,7 @@ func delayGradually(t *testing.T, hasGroups bool, limits []time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		x := newLateTrial(t, shape{members: 3}, 1)
 		if hasGroups {
-			go (&groupMember{Conn: x.Dial(x.late.name)}).count(t)
+			go (&groupMember{Conn: x.Dial(x.late.Name)}).count(t)
 		}
 		var trip time.Duration
 		for _, limit := range limits {
@@ -263,7 +263,7 @@ func delayGradually(t *testing.T, hasGroups bool, limits []time.Duration) {
 			for _, d := range x.daemons {
 				more := askDetector(d, (*detect.Detector).DistancePause)
 				if (more > 0) != isIn {
-					t.Errorf("LIVE-16: at %v, the timers of %s have grown by %v", limit, d.name, more)
+					t.Errorf("LIVE-16: at %v, the timers of %s have grown by %v", limit, d.Name, more)
 				}
 			}
 		}
@@ -309,9 +309,9 @@ func TestSlowDisksBesideLateDaemon(t *testing.T) {
 		x := newLateTrial(t, shape{members: 3}, 2)
 		x.inject(delayed(time.Second/2, time.Second/2), x.late)
 		x.watch(6*time.Second, maxPause)
-		x.inject(func(d *daemon) { d.faults.slowDisk = 900 * time.Millisecond }, x.healthy...)
+		x.inject(func(d *daemon) { d.SlowDisk = 900 * time.Millisecond }, x.healthy...)
 		time.Sleep(3 * time.Second)
-		x.inject(func(d *daemon) { d.faults.slowDisk = 0 }, x.healthy...)
+		x.inject(func(d *daemon) { d.SlowDisk = 0 }, x.healthy...)
 		x.holders = nil                        // such writes alone can outlast a lease
 		x.watch(15*time.Second, 2*time.Second) // an update can wait for two writes
 	})

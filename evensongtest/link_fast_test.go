@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/ring"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
@@ -41,18 +42,18 @@ func (x *linkTrial) limitHost(d *daemon) {
 	case "busy":
 		x.stall(d, time.Millisecond, 50*time.Microsecond, 4<<20)
 	case "small socket":
-		x.stall(d, 800*time.Microsecond, 5*time.Millisecond, socketBytes)
+		x.stall(d, 800*time.Microsecond, 5*time.Millisecond, network.SocketBytes)
 	}
 }
 
 // stall lets a daemon alternate between a pause and work. In a pause, its socket holds so many bytes.
 func (x *linkTrial) stall(d *daemon, pause, work time.Duration, bytes int) {
-	d.paused, d.socket = true, socketBytes-bytes
-	x.c.after(pause, func() {
+	d.Paused, d.socket = true, network.SocketBytes-bytes
+	x.c.net.After(pause, func() {
 		d.node.SetSocketWait(pause / 2) // the mean
 		d.resume()
 		d.node.SetSocketWait(0)
-		x.c.after(time.Duration(x.c.rnd.Int64N(int64(2*work))), func() { x.stall(d, pause, work, bytes) })
+		x.c.net.After(time.Duration(x.c.net.Rand.Int64N(int64(2*work))), func() { x.stall(d, pause, work, bytes) })
 	})
 }
 
@@ -98,7 +99,7 @@ func TestFastLinksForData(t *testing.T) {
 	testlong.Test(t, "a simulation of fast links")
 	const callers, duration = 400, 400 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
-		x := &linkTrial{linkRow: fastRow("steady", false), uplinks: make([]lane, 3)}
+		x := &linkTrial{linkRow: fastRow("steady", false), uplinks: make([]network.Lane, 3)}
 		x.connect(t, 1)
 		x.c.inject(x.limit, x.c.daemons...)
 		other := x.c.Open("b1", "other")

@@ -13,6 +13,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/node"
+	"evensong/internal/sim/network"
 )
 
 // bulkBytes is the length of the messages that fill a link.
@@ -49,7 +50,7 @@ type linkScore struct {
 type linkTrial struct {
 	linkRow
 	c       *Cluster
-	uplinks []lane
+	uplinks []network.Lane
 	window  int // see linkScore
 
 	mu        sync.Mutex
@@ -95,25 +96,25 @@ func (x *linkTrial) change() {
 
 // upload competes for the first uplink like TCP Reno: its window grows by a packet in a round trip, and loss halves it.
 func (x *linkTrial) upload(window float64, calmAt time.Duration) {
-	now, l := x.c.now(), &x.uplinks[0]
-	trip := x.trip + max(l.freeAt-now, 0)
-	_, fits := l.pass(now, 1500)
+	now, l := x.c.net.Now(), &x.uplinks[0]
+	trip := x.trip + max(l.FreeAt-now, 0)
+	_, fits := l.Pass(now, 1500)
 	if fits {
 		window += 1 / window
 	} else if now >= calmAt {
 		window, calmAt = max(window/2, 2), now+trip
 	}
-	x.c.after(time.Duration(float64(trip)/window), func() { x.upload(window, calmAt) })
+	x.c.net.After(time.Duration(float64(trip)/window), func() { x.upload(window, calmAt) })
 }
 
 func (x *linkTrial) limit(d *daemon) {
-	l := d.faults.uplink
-	l.delay = x.trip / 2
-	l.queue = x.queue
-	l.byteTime = 8 * time.Microsecond / time.Duration(x.mbit)
-	l.isPoliced = x.variant == "policed"
-	d.faults.drops = func(from, to *daemon) bool {
-		return from == d && to.faults.uplink != l && x.c.rnd.IntN(100) < x.loss
+	l := d.Uplink
+	l.Delay = x.trip / 2
+	l.Queue = x.queue
+	l.ByteTime = 8 * time.Microsecond / time.Duration(x.mbit)
+	l.IsPoliced = x.variant == "policed"
+	d.Drops = func(from, to *network.Machine) bool {
+		return from == d.Machine && to.Uplink != l && x.c.net.Rand.IntN(100) < x.loss
 	}
 }
 
@@ -123,12 +124,12 @@ func (x *linkTrial) connect(t *testing.T, seed uint64) {
 	x.c = Config{Seed: seed, Delay: x.trip / 2, tune: &tune}.Start(t, x.names()...)
 	x.c.inject(func(d *daemon) {
 		for _, to := range x.c.daemons {
-			x.c.link(d, to).delay = 0
+			d.Link(to.Machine).Delay = 0
 		}
-		d.faults.uplink = &x.uplinks[d.name[0]-'a']
-		d.faults.uplink.delay = x.trip / 2
+		d.Uplink = &x.uplinks[d.Name[0]-'a']
+		d.Uplink.Delay = x.trip / 2
 	}, x.c.daemons...)
-	go x.read(t, x.c.Dial(x.c.daemons[len(x.c.daemons)-1].name))
+	go x.read(t, x.c.Dial(x.c.daemons[len(x.c.daemons)-1].Name))
 	time.Sleep(5 * time.Second)
 }
 
@@ -156,8 +157,8 @@ func (x *linkTrial) read(t *testing.T, conn *client.Conn) {
 // load starts the senders of bulk, and one of small messages.
 func (x *linkTrial) load(t *testing.T, senders []*daemon) {
 	for _, d := range senders {
-		conn, data := x.c.Dial(d.name), make([]byte, x.messageBytes())
-		data[0] = byte(d.i)
+		conn, data := x.c.Dial(d.Name), make([]byte, x.messageBytes())
+		data[0] = byte(d.Index)
 		go func() {
 			for conn.Send(t.Context(), "bulk", data) == nil {
 			}
@@ -206,8 +207,8 @@ func (x *linkTrial) measure() (rates []float64) {
 }
 
 func (x *linkTrial) noteWindow() {
-	x.c.mu.Lock()
-	defer x.c.mu.Unlock()
+	x.c.net.Lock()
+	defer x.c.net.Unlock()
 	if r := x.c.daemons[0].node.Order().Ring(); r != nil {
 		x.window = max(x.window, r.Status().Personal)
 	}
@@ -215,13 +216,13 @@ func (x *linkTrial) noteWindow() {
 
 func (r linkRow) play(t *testing.T, seed uint64) (got linkScore) {
 	synctest.Test(t, func(t *testing.T) {
-		x := &linkTrial{linkRow: r, uplinks: make([]lane, len(r.sizes)), latencies: []float64{20_000}}
+		x := &linkTrial{linkRow: r, uplinks: make([]network.Lane, len(r.sizes)), latencies: []float64{20_000}}
 		x.connect(t, seed)
 		c := x.c
 		holder := newProgram(t, c, c.daemons[0]).hold("job")
 		c.inject(x.limit, c.daemons...)
 		time.Sleep(time.Second)
-		c.inject(func(d *daemon) { d.faults.uplink.offered, d.faults.uplink.dropped = 0, 0 }, c.daemons...)
+		c.inject(func(d *daemon) { d.Uplink.Offered, d.Uplink.Dropped = 0, 0 }, c.daemons...)
 		ring := configurationAt(c.daemons[0]).ID
 		senders, loaded := c.daemons[:1], 1
 		if r.isFromAll {
@@ -234,7 +235,7 @@ func (r linkRow) play(t *testing.T, seed uint64) (got linkScore) {
 			got.views = 1
 			got.goodput = 0
 			got.least = 0
-			c.inject(func(*daemon) { c.history.log(t, seed) }, c.daemons[0])
+			c.inject(func(*daemon) { c.net.History.Log(t) }, c.daemons[0])
 		}
 		if holder.began.Load() == nil || holder.lost.Load() != nil {
 			got.locks = 1
@@ -255,8 +256,8 @@ func (x *linkTrial) score(rates []float64, loaded int) (s linkScore) {
 	s.least, s.fairness = slices.Min(rates)/percent, slices.Min(rates)/most
 	var offered, dropped int
 	x.c.inject(func(d *daemon) {
-		offered += d.faults.uplink.offered
-		dropped += d.faults.uplink.dropped
+		offered += d.Uplink.Offered
+		dropped += d.Uplink.Dropped
 	}, x.c.daemons...)
 	s.window = float64(x.window)
 	s.dropped = 100 * float64(dropped) / float64(offered)

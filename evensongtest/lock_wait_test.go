@@ -41,14 +41,14 @@ func TestTryLockInNewData(t *testing.T) {
 		try(0, 100*time.Millisecond)
 
 		c.Crash("a", "b", "c")
-		c.mu.Lock()
+		c.net.Lock()
 		c.tokenTimeout = 2 * time.Second
 		for _, d := range c.daemons {
 			d.durable = nil
 			d.snapshot = nil
 			d.faults.replaced++
 		}
-		c.mu.Unlock()
+		c.net.Unlock()
 		c.Restart("a", "b", "c")
 		try(lease, 2*lease)
 
@@ -114,8 +114,8 @@ func (s *stage) bootstrapWithoutFile(add func(*node.Config)) {
 			d.faults.configure = func(cfg *node.Config) {
 				cfg.Named = cfg.Listed
 				cfg.Listed = nil
-				cfg.Peers = slices.Delete(cfg.Peers, d.i, d.i+1)
-				if d.i == len(s.daemons)-1 {
+				cfg.Peers = slices.Delete(cfg.Peers, d.Index, d.Index+1)
+				if d.Index == len(s.daemons)-1 {
 					add(cfg)
 				}
 			}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/sim/network"
 	"evensong/replicated"
 )
 
@@ -44,10 +45,10 @@ func (s *stage) readWithoutQuorum() {
 	defer stop()
 	for _, at := range s.daemons {
 		written := s.numbers(at)
-		writers.Go(func() { countUp(ctx, written, at.name, new(atomic.Int64)) })
+		writers.Go(func() { countUp(ctx, written, at.Name, new(atomic.Int64)) })
 	}
 	time.Sleep(200*ms + s.within(100*ms))
-	s.locked(func() { d.faults.drops = func(_, _ *daemon) bool { return true } })
+	s.locked(func() { d.Drops = func(_, _ *network.Machine) bool { return true } })
 	time.AfterFunc(100*ms, stop) // later, the space moves to another daemon
 	got, err := m.Get(ctx, "k")
 	if err == nil {
@@ -68,15 +69,15 @@ func TestPageOfPausedDaemon(t *testing.T) {
 			return err == nil
 		}
 		for range 10 {
-			s.locked(func() { d.paused = true })
+			s.locked(func() { d.Paused = true })
 			during := answers()
 			time.Sleep(150 * ms)
 			after := answers()
 			if !during || after {
 				t.Errorf("DATA-10: the page answers during the lease: %v, and after it: %v", during, after)
 			}
-			s.Crash(d.name)
-			s.Restart(d.name)
+			s.Crash(d.Name)
+			s.Restart(d.Name)
 			s.setKey(m, 1)
 			s.read(ms, 20*ms, m)
 		}

@@ -15,8 +15,8 @@ import (
 // restartNow restarts a daemon, and returns at once.
 func (c *Cluster) restartNow(name string) {
 	d := c.find("restart", name)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	c.net.Lock()
+	defer c.net.Unlock()
 	d.crash()
 	d.start()
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
@@ -22,7 +23,7 @@ import (
 // withoutPage returns the option that connects a space to the daemon on its machine by TCP.
 func (s *stage) withoutPage(d *daemon) replicated.Option {
 	return replicated.WithClient(client.WithDialFunc(func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return s.dial(ctx, d, "tcp", d.name+":"+portText)
+		return s.dial(ctx, d, "tcp", d.Name+":"+portText)
 	}))
 }
 
@@ -135,17 +136,17 @@ func TestQuorumReadsUnderFaults(t *testing.T) {
 			var written [3]atomic.Int64
 			for i, d := range s.daemons {
 				m := s.numbers(d)
-				callers.Go(func() { countUp(ctx, m, d.name, &written[i]) })
+				callers.Go(func() { countUp(ctx, m, d.Name, &written[i]) })
 				for k := range 6 {
-					callers.Go(func() { s.wantCounts(ctx, m, s.daemons[k%3].name, &written[k%3]) })
+					callers.Go(func() { s.wantCounts(ctx, m, s.daemons[k%3].Name, &written[k%3]) })
 				}
 			}
 			for range 6 {
 				s.locked(func() {
 					victim, percent := s.daemons[s.rnd.IntN(3)], []int{0, 10, 100}[s.rnd.IntN(3)]
 					for _, d := range s.daemons {
-						d.faults.drops = func(from, to *daemon) bool {
-							return (from == victim || to == victim) && s.rnd.IntN(100) < percent
+						d.Drops = func(from, to *network.Machine) bool {
+							return (from == victim.Machine || to == victim.Machine) && s.rnd.IntN(100) < percent
 						}
 					}
 				})
@@ -192,7 +193,7 @@ func TestQuorumReadsWithLoss(t *testing.T) {
 			m := s.numbers(s.daemons[1], s.withoutPage(s.daemons[1]))
 			s.locked(func() {
 				for _, d := range s.daemons {
-					d.faults.drops = func(from, _ *daemon) bool { return from == d && s.rnd.IntN(100) < row.percent }
+					d.Drops = func(from, _ *network.Machine) bool { return from == d.Machine && s.rnd.IntN(100) < row.percent }
 				}
 			})
 			took := s.read(13*ms, 20*time.Second, m)
@@ -207,7 +208,7 @@ func TestQuorumReadsWithLoss(t *testing.T) {
 
 func TestFastestQuorumAnswers(t *testing.T) {
 	onStage(t, Config{}, 3, func(s *stage) {
-		s.locked(func() { s.daemons[2].faults.far = 50 * ms })
+		s.locked(func() { s.daemons[2].Far = 50 * ms })
 		time.Sleep(90 * time.Second)
 		if s.members(s.daemons[0]) != 3 {
 			s.t.Fatal("the distant daemon is no member")
@@ -236,7 +237,7 @@ func TestLateReader(t *testing.T) {
 				}
 			})
 			time.Sleep(time.Second)
-			s.locked(func() { s.daemons[2].faults.far = late / 2 })
+			s.locked(func() { s.daemons[2].Far = late / 2 })
 			pause := s.update(m, 100*ms, 30*time.Second).longest()
 			stop()
 			reading.Wait()

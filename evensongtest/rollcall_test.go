@@ -11,6 +11,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/membership"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
@@ -127,7 +128,7 @@ func TestRollCallAccusesNoSoundDaemon(t *testing.T) {
 		"10 % loss":    everywhere(0.1),
 		"25 % loss":    everywhere(0.25),
 		"far":          func(s *stage) { s.moveAway(s.daemons[1], 20*ms) },
-		"one cut link": func(s *stage) { s.daemons[0].faults.drops = between(s.daemons[0], s.daemons[2]) },
+		"one cut link": func(s *stage) { s.daemons[0].Drops = between(s.daemons[0], s.daemons[2]) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -152,7 +153,7 @@ func TestIdleRingCallsNoRoll(t *testing.T) {
 	for seed := range testseed.Of(t, 2, 20) {
 		onStage(t, Config{Seed: seed}, 3, func(s *stage) {
 			m := s.numbers(s.daemons[0])
-			s.locked(func() { s.daemons[1].faults.far = 6 * ms })
+			s.locked(func() { s.daemons[1].Far = 6 * ms })
 			s.update(m, 20*ms, 100*ms)
 			time.Sleep(time.Second)
 			sent := func() (n int) {
@@ -168,14 +169,16 @@ func TestIdleRingCallsNoRoll(t *testing.T) {
 	}
 }
 
-func between(a, b *daemon) func(from, to *daemon) bool {
-	return func(from, to *daemon) bool { return from == a && to == b || from == b && to == a }
+func between(a, b *daemon) func(from, to *network.Machine) bool {
+	return func(from, to *network.Machine) bool {
+		return from == a.Machine && to == b.Machine || from == b.Machine && to == a.Machine
+	}
 }
 
 // moveAway lengthens the way to a daemon within a second.
 func (s *stage) moveAway(d *daemon, far time.Duration) {
 	for i := range time.Duration(20) {
-		s.after(50*ms*i, func() { d.faults.far = far * (i + 1) / 20 })
+		s.net.After(50*ms*i, func() { d.Far = far * (i + 1) / 20 })
 	}
 }
 
@@ -199,11 +202,11 @@ func TestRollCallIsUnseen(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	programs := map[string]func(s *stage, here, there *daemon) *client.Conn{
 		"a member there": func(s *stage, here, there *daemon) *client.Conn {
-			s.join(s.Dial(there.name))
-			return s.join(s.Dial(here.name))
+			s.join(s.Dial(there.Name))
+			return s.join(s.Dial(here.Name))
 		},
 		"a receiver there": func(s *stage, here, there *daemon) *client.Conn {
-			receiver, sender := s.Dial(there.name), s.Dial(here.name)
+			receiver, sender := s.Dial(there.Name), s.Dial(here.Name)
 			go func() {
 				for range 30 {
 					time.Sleep(30 * ms)
@@ -212,9 +215,9 @@ func TestRollCallIsUnseen(t *testing.T) {
 			}()
 			return receiver
 		},
-		"members elsewhere": func(s *stage, here, _ *daemon) *client.Conn { return s.join(s.Dial(here.name)) },
+		"members elsewhere": func(s *stage, here, _ *daemon) *client.Conn { return s.join(s.Dial(here.Name)) },
 		"the primary mark": func(s *stage, here, _ *daemon) *client.Conn {
-			return s.join(s.Dial(here.name, client.WithPrimary()))
+			return s.join(s.Dial(here.Name, client.WithPrimary()))
 		},
 	}
 	for seed := range testseed.Of(t, 2, 20) {
@@ -237,7 +240,7 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 		onStage(t, Config{Seed: uint64(at)}, 5, func(s *stage) {
 			sound, silent, spared := s.daemons[0], s.daemons[1], s.daemons[3]
 			m := s.numbers(sound)
-			s.join(s.Dial(spared.name))
+			s.join(s.Dial(spared.Name))
 			s.stall(silent, 100*ms, 60*ms)
 			s.stall(spared, at, 160*ms)
 			s.update(m, 5*ms, 600*ms)
@@ -277,8 +280,8 @@ func TestRollCallSparesBusyDaemon(t *testing.T) {
 func TestRollCallOn(t *testing.T) {
 	events, verdicts := eventsBesideStall(t, Config{rollCall: membership.RollCallOn},
 		func(s *stage, here, there *daemon) *client.Conn {
-			s.join(s.Dial(there.name))
-			return s.join(s.Dial(here.name))
+			s.join(s.Dial(there.Name))
+			return s.join(s.Dial(here.Name))
 		})
 	if verdicts == 0 || !slices.Contains(events, "view of 1") {
 		t.Errorf("%d verdicts, and the events %q", verdicts, events)

@@ -5,19 +5,21 @@ package evensongtest
 import (
 	"fmt"
 	"time"
+
+	"evensong/internal/sim/network"
 )
 
 // delayed delays the packets to a daemon, and those from it.
 func delayed(in, out time.Duration) func(*daemon) {
 	return func(d *daemon) {
-		d.faults.in.delay = in
-		d.faults.out.delay = out
+		d.In.Delay = in
+		d.Out.Delay = out
 	}
 }
 
 // jittery adds a random delay, up to a maximum, to each packet of a daemon.
 func jittery(most time.Duration) func(*daemon) {
-	return func(d *daemon) { d.faults.jitter = most }
+	return func(d *daemon) { d.Jitter = most }
 }
 
 // downloading fills a daemon's link of 20 Mbit/s. Like TCP, the download speeds up until the queue overflows, and then
@@ -30,15 +32,15 @@ func downloading(queue time.Duration) func(*daemon) {
 		if d.faults.over {
 			return
 		}
-		_, fits := d.faults.in.pass(d.c.now(), int(step*5/4/byteTime))
+		_, fits := d.In.Pass(d.Net.Now(), int(step*5/4/byteTime))
 		rest := step
 		if !fits {
-			rest = queue/6 + time.Duration(d.c.rnd.Int64N(int64(queue/3)))
+			rest = queue/6 + time.Duration(d.Net.Rand.Int64N(int64(queue/3)))
 		}
-		d.c.after(rest, func() { send(d) })
+		d.Net.After(rest, func() { send(d) })
 	}
 	return func(d *daemon) {
-		d.faults.in = lane{byteTime: byteTime, queue: queue}
+		d.In = network.Lane{ByteTime: byteTime, Queue: queue}
 		send(d)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
@@ -45,25 +46,25 @@ func (x *siteTrial) last(n int) []*daemon { return x.daemons[len(x.daemons)-n:] 
 
 func (x *siteTrial) cutUplink(length time.Duration) {
 	site := x.last(x.sizes[len(x.sizes)-1])
-	crosses := func(from, to *daemon) bool { return from.faults.uplink != to.faults.uplink }
-	x.inject(func(d *daemon) { d.faults.drops = crosses }, site...)
+	crosses := func(from, to *network.Machine) bool { return from.Uplink != to.Uplink }
+	x.inject(func(d *daemon) { d.Drops = crosses }, site...)
 	time.Sleep(length)
-	x.inject(func(d *daemon) { d.faults.drops = nil }, site...)
+	x.inject(func(d *daemon) { d.Drops = nil }, site...)
 }
 
 func (x *siteTrial) delayUplink(more time.Duration) {
-	x.inject(func(d *daemon) { d.faults.uplink.delay += more }, x.last(1)...)
+	x.inject(func(d *daemon) { d.Uplink.Delay += more }, x.last(1)...)
 	time.Sleep(siteFaultTime)
-	x.inject(func(d *daemon) { d.faults.uplink.delay -= more }, x.last(1)...)
+	x.inject(func(d *daemon) { d.Uplink.Delay -= more }, x.last(1)...)
 }
 
 func (x *siteTrial) delayTwoGradually() {
 	const steps = 60
 	for range steps {
-		x.inject(func(d *daemon) { d.faults.far += 5 * time.Millisecond }, x.last(2)...)
+		x.inject(func(d *daemon) { d.Far += 5 * time.Millisecond }, x.last(2)...)
 		time.Sleep(siteFaultTime / steps)
 	}
-	x.inject(func(d *daemon) { d.faults.far = 0 }, x.last(2)...)
+	x.inject(func(d *daemon) { d.Far = 0 }, x.last(2)...)
 }
 
 // siteScore is the result of a trial between sites, or the sum of several.
@@ -88,18 +89,18 @@ func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) (got siteScor
 		locks := append(x.contend(first, last), x.contend(last, first)...)
 		updates := newProgram(t, x.Cluster, first).update(t, "k", new(atomic.Bool))
 		byteTime := 8 * time.Microsecond / []time.Duration{2, 10}[seed/2%2] // Mbit/s
-		x.inject(func(d *daemon) { d.faults.uplink.byteTime = byteTime }, x.daemons...)
+		x.inject(func(d *daemon) { d.Uplink.ByteTime = byteTime }, x.daemons...)
 		time.Sleep(time.Second)
 		began := time.Now()
-		x.inject(func(d *daemon) { d.faults.uplink.offered = 0 }, first)
+		x.inject(func(d *daemon) { d.Uplink.Offered = 0 }, first)
 		f.run(x)
 		time.Sleep(8 * time.Second)
 		sent := stop()
 		x.inject(func(d *daemon) {
-			got.kbits = float64(d.faults.uplink.offered) * 8 / 1000 / time.Since(began).Seconds()
+			got.kbits = float64(d.Uplink.Offered) * 8 / 1000 / time.Since(began).Seconds()
 		}, first)
 		got.pause = updates.note()
-		x.inject(func(d *daemon) { d.faults.uplink.byteTime = 0 }, x.daemons...)
+		x.inject(func(d *daemon) { d.Uplink.ByteTime = 0 }, x.daemons...)
 		time.Sleep(8 * time.Second) // a backlog is no loss
 		if hasGroups {
 			got.messages = missedBy(x.members, sent)
@@ -119,15 +120,15 @@ func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) (got siteScor
 // contend takes two locks at one daemon, and waits for them at another. The second has a short lease.
 func (x *siteTrial) contend(at, nextAt *daemon) (locks []*succession) {
 	for i, options := range [][]replicated.Option{nil, {replicated.WithLease(time.Second)}} {
-		name := fmt.Sprint(at.name, i)
-		s := &succession{holder: &program{Space: x.Open(at.name, "sites", options...), c: x.Cluster}}
+		name := fmt.Sprint(at.Name, i)
+		s := &succession{holder: &program{Space: x.Open(at.Name, "sites", options...), c: x.Cluster}}
 		s.first = s.holder.hold(name)
 		for deadline := time.Now().Add(time.Minute); s.first.began.Load() == nil; time.Sleep(updateInterval) {
 			if time.Now().After(deadline) {
-				x.t.Fatalf("the program at %s does not get a free lock", at.name)
+				x.t.Fatalf("the program at %s does not get a free lock", at.Name)
 			}
 		}
-		next := &program{Space: x.Open(nextAt.name, "sites"), c: x.Cluster}
+		next := &program{Space: x.Open(nextAt.Name, "sites"), c: x.Cluster}
 		s.next = next.hold(name)
 		locks = append(locks, s)
 	}

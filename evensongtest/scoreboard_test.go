@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/replica"
+	"evensong/internal/sim/network"
 )
 
 // The scoreboard judges the timing of the packages membership and health, which no single seed can. Each row is a
@@ -66,11 +67,11 @@ func stalling(length, period time.Duration) func(*daemon) {
 			return
 		}
 		hang(d)
-		d.c.after(length, d.resume)
+		d.Net.After(length, d.resume)
 		runs := period - length
-		d.c.after(length+runs*9/10+time.Duration(d.c.rnd.Int64N(int64(runs/5))), func() { again(d) })
+		d.Net.After(length+runs*9/10+time.Duration(d.Net.Rand.Int64N(int64(runs/5))), func() { again(d) })
 	}
-	return func(d *daemon) { d.c.after(time.Duration(d.c.rnd.Int64N(int64(period))), func() { again(d) }) }
+	return func(d *daemon) { d.Net.After(time.Duration(d.Net.Rand.Int64N(int64(period))), func() { again(d) }) }
 }
 
 func scoreboardRows() (rows []row) {
@@ -119,16 +120,16 @@ type timeOutside struct{ faulty, sound time.Duration }
 // sample adds up the times outside a majority, until the cluster stops. The caller holds the mutex.
 func (x *trial) sample(r *row, got *score, out map[*daemon]*timeOutside) {
 	isIn := func(d *daemon) bool {
-		return d.node != nil && !d.paused && d.node.Replica().State() == replica.StateStarted
+		return d.node != nil && !d.Paused && d.node.Replica().State() == replica.StateStarted
 	}
-	x.after(sampleTime, func() { x.sample(r, got, out) })
+	x.net.After(sampleTime, func() { x.sample(r, got, out) })
 	if !slices.ContainsFunc(x.daemons, isIn) {
 		got.noMajority += sampleTime
 		return
 	}
 	for _, d := range x.daemons {
 		switch {
-		case d.node == nil || d.paused || isIn(d):
+		case d.node == nil || d.Paused || isIn(d):
 		case slices.ContainsFunc(x.faulty, func(f *daemon) bool { return r.hits(f, d) }):
 			out[d].faulty += sampleTime
 			got.faultyOut = max(got.faultyOut, out[d].faulty)
@@ -142,7 +143,7 @@ func (x *trial) sample(r *row, got *score, out map[*daemon]*timeOutside) {
 // joinGroup gives a group a member at each daemon.
 func (x *trial) joinGroup() (members []*groupMember) {
 	for _, d := range x.daemons {
-		m := &groupMember{Conn: x.Dial(d.name)}
+		m := &groupMember{Conn: x.Dial(d.Name)}
 		members = append(members, m)
 		go m.count(x.t)
 	}
@@ -155,18 +156,18 @@ func (x *trial) joinGroup() (members []*groupMember) {
 
 // repair ends all faults, and waits until the daemons are together.
 func (x *trial) repair() {
-	x.mu.Lock()
+	x.net.Lock()
 	for _, d := range x.daemons {
-		d.faults = faults{over: true}
-		d.part = 0
+		d.faults, d.Faults = faults{over: true}, network.Faults{}
+		d.Part = 0
 	}
-	x.mu.Unlock()
+	x.net.Unlock()
 	time.Sleep(time.Second) // a fault that repeats ends its last turn
-	x.change("repair", []string{x.faulty[0].name, x.faulty[len(x.faulty)-1].name}, func(d *daemon) {
+	x.change("repair", []string{x.faulty[0].Name, x.faulty[len(x.faulty)-1].Name}, func(d *daemon) {
 		if d.node == nil {
 			d.start()
 		}
-		if d.paused {
+		if d.Paused {
 			d.resume()
 		}
 	})
@@ -184,26 +185,26 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		stop := func() int64 { return 0 }
 		if seed/2%2 == 0 {
 			members = x.joinGroup()
-			stop = members[x.sound.i].sendEvery(t, messageInterval)
+			stop = members[x.sound.Index].sendEvery(t, messageInterval)
 		}
 		out := map[*daemon]*timeOutside{}
 		for _, d := range x.daemons {
 			out[d] = new(timeOutside)
 		}
-		x.mu.Lock()
+		x.net.Lock()
 		x.sample(&r, &got, out)
 		x.calm.Store(false)
-		x.after(busyTime, func() { x.calm.Store(true) })
-		x.mu.Unlock()
+		x.net.After(busyTime, func() { x.calm.Store(true) })
+		x.net.Unlock()
 		result := x.run()
 		sent := stop()
 		x.repair()
-		x.mu.Lock()
-		defer x.mu.Unlock()
+		x.net.Lock()
+		defer x.net.Unlock()
 		got.outcome = result
 		got.views = -1
 		if members != nil {
-			got.views = int(members[x.sound.i].views.Load())
+			got.views = int(members[x.sound.Index].views.Load())
 			got.messages = missedBy(members, sent)
 		}
 	})

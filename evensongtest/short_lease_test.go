@@ -78,9 +78,9 @@ func TestShortLeaseStays(t *testing.T) {
 			c.Restart(name)
 		}
 		c.Crash("a")
-		c.mu.Lock()
+		c.net.Lock()
 		c.tokenTimeout = time.Second
-		c.mu.Unlock()
+		c.net.Unlock()
 		c.Restart("a")
 		time.Sleep(5 * time.Second)
 		c.Pause("a")
@@ -98,8 +98,8 @@ func TestCostOfShortLease(t *testing.T) {
 		s := c.Open("a", "demo", replicated.WithLease(time.Second))
 		writes := func() int {
 			position := func() int {
-				c.mu.Lock()
-				defer c.mu.Unlock()
+				c.net.Lock()
+				defer c.net.Unlock()
 				return int(c.daemons[0].node.Replica().Len())
 			}
 			before := position()

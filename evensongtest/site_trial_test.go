@@ -13,6 +13,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/node"
+	"evensong/internal/sim/network"
 )
 
 // A layout describes sites whose daemons share an uplink. The ring is ordered by site.
@@ -29,7 +30,7 @@ type siteTrial struct {
 	*Cluster
 	layout
 	t       *testing.T
-	uplinks []lane
+	uplinks []network.Lane
 	members []*groupMember
 }
 
@@ -54,13 +55,13 @@ func (l layout) names() (names []string) {
 func (l layout) start(t *testing.T, seed uint64, tune func(*node.Config)) *siteTrial {
 	names := l.names()
 	x := &siteTrial{Cluster: Config{Seed: seed}.Start(t, names...), layout: l, t: t}
-	x.uplinks = make([]lane, len(l.sizes))
+	x.uplinks = make([]network.Lane, len(l.sizes))
 	x.Crash(names...)
 	x.inject(func(d *daemon) {
-		d.faults.uplink = &x.uplinks[d.name[0]-'a']
-		*d.faults.uplink = lane{delay: l.trip / 2, queue: 50 * time.Millisecond}
+		d.Uplink = &x.uplinks[d.Name[0]-'a']
+		*d.Uplink = network.Lane{Delay: l.trip / 2, Queue: 50 * time.Millisecond}
 		if l.mbit > 0 {
-			d.faults.uplink.byteTime = 8 * time.Microsecond / time.Duration(l.mbit)
+			d.Uplink.ByteTime = 8 * time.Microsecond / time.Duration(l.mbit)
 		}
 		if tune != nil {
 			d.durable, d.faults.configure = nil, tune
@@ -76,7 +77,7 @@ func (l layout) start(t *testing.T, seed uint64, tune func(*node.Config)) *siteT
 // join gives a group a member at each daemon, and waits until the timers have adapted.
 func (x *siteTrial) join() {
 	for _, d := range x.daemons {
-		m := &groupMember{Conn: x.Dial(d.name)}
+		m := &groupMember{Conn: x.Dial(d.Name)}
 		x.members = append(x.members, m)
 		go m.count(x.t)
 	}
@@ -136,20 +137,20 @@ func (m *groupMember) count(t *testing.T) {
 // idleRate returns the kbit/s on the first uplink.
 func (x *siteTrial) idleRate() (rate int) {
 	const seconds = 20
-	x.inject(func(d *daemon) { d.faults.uplink.offered = 0 }, x.daemons[0])
+	x.inject(func(d *daemon) { d.Uplink.Offered = 0 }, x.daemons[0])
 	time.Sleep(seconds * time.Second)
-	x.inject(func(d *daemon) { rate = d.faults.uplink.offered * 8 / seconds / 1000 }, x.daemons[0])
+	x.inject(func(d *daemon) { rate = d.Uplink.Offered * 8 / seconds / 1000 }, x.daemons[0])
 	return rate
 }
 
 // awaitAll waits until the running daemons have one ring. Unlike the cluster's methods, it also waits for late ones.
 func (c *Cluster) awaitAll() {
 	for end := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
-		c.mu.Lock()
+		c.net.Lock()
 		running := slices.DeleteFunc(slices.Clone(c.daemons), func(d *daemon) bool { return d.node == nil })
 		isApart := func(d *daemon) bool { return len(d.node.Configuration().Members) != len(running) }
 		areApart := slices.ContainsFunc(running, isApart)
-		c.mu.Unlock()
+		c.net.Unlock()
 		if !areApart {
 			return
 		}

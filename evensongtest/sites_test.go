@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -28,16 +29,16 @@ func TestGroupsBetweenSites(t *testing.T) {
 			time.Sleep(time.Second)
 			uplink := &x.uplinks[seed/6%uint64(len(sizes))]
 			if seed%2 == 0 {
-				crosses := func(from, to *daemon) bool {
-					return (from.faults.uplink == uplink) != (to.faults.uplink == uplink)
+				crosses := func(from, to *network.Machine) bool {
+					return (from.Uplink == uplink) != (to.Uplink == uplink)
 				}
-				x.inject(func(d *daemon) { d.faults.drops = crosses }, x.daemons...)
+				x.inject(func(d *daemon) { d.Drops = crosses }, x.daemons...)
 				time.Sleep(time.Second)
-				x.inject(func(d *daemon) { d.faults.drops = nil }, x.daemons...)
+				x.inject(func(d *daemon) { d.Drops = nil }, x.daemons...)
 			} else {
-				x.inject(func(*daemon) { uplink.delay += time.Second }, x.daemons[0])
+				x.inject(func(*daemon) { uplink.Delay += time.Second }, x.daemons[0])
 				time.Sleep(20 * time.Second)
-				x.inject(func(*daemon) { uplink.delay -= time.Second }, x.daemons[0])
+				x.inject(func(*daemon) { uplink.Delay -= time.Second }, x.daemons[0])
 			}
 			time.Sleep(5 * time.Second)
 			sent := stop()
@@ -70,9 +71,9 @@ func TestNarrowUplinks(t *testing.T) {
 				t.Errorf("LIVE-19: an idle uplink carries %d kbit/s, want at most %d", rate, most)
 			}
 			victim := x.daemons[1+int(seed/4%uint64(len(x.daemons)-1))]
-			x.wantOneChange("crash", func() { x.Crash(victim.name) })
-			x.wantOneChange("restart", func() { x.Restart(victim.name) })
-			x.inject(func(d *daemon) { d.part = int(d.name[0]) }, x.daemons...)
+			x.wantOneChange("crash", func() { x.Crash(victim.Name) })
+			x.wantOneChange("restart", func() { x.Restart(victim.Name) })
+			x.inject(func(d *daemon) { d.Part = int(d.Name[0]) }, x.daemons...)
 			time.Sleep(time.Duration(10+seed/4%2*60) * time.Second)
 			began := time.Now()
 			x.Heal()
@@ -113,7 +114,7 @@ func TestWideTimeout(t *testing.T) {
 					pause := askDetector(d, (*detect.Detector).Pause)
 					if (timeout > time.Second) != hasTimeout || (pause > time.Second) != hasLease {
 						t.Errorf("LIVE-18: at %v, %s, %s has the timeout %v and the pause %v",
-							trip, when, d.name, timeout, pause)
+							trip, when, d.Name, timeout, pause)
 					}
 				}
 			}

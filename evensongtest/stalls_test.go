@@ -45,20 +45,20 @@ func (s *stage) within(d time.Duration) time.Duration { return time.Duration(s.r
 
 // other returns a random daemon that is not d.
 func (s *stage) other(d *daemon) *daemon {
-	return s.daemons[(d.i+1+s.rnd.IntN(len(s.daemons)-1))%len(s.daemons)]
+	return s.daemons[(d.Index+1+s.rnd.IntN(len(s.daemons)-1))%len(s.daemons)]
 }
 
 func (s *stage) locked(do func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.net.Lock()
+	defer s.net.Unlock()
 	do()
 }
 
 // stall lets a daemon stall once, after a delay.
 func (s *stage) stall(d *daemon, delay, length time.Duration) {
 	s.locked(func() {
-		s.after(delay, func() { hang(d) })
-		s.after(delay+length, d.resume)
+		s.net.After(delay, func() { hang(d) })
+		s.net.After(delay+length, d.resume)
 	})
 }
 
@@ -70,14 +70,14 @@ func (s *stage) flap(length, period time.Duration, daemons ...*daemon) {
 			return
 		}
 		hang(d)
-		s.after(length, d.resume)
+		s.net.After(length, d.resume)
 		runs := period - length
-		s.after(length+runs*9/10+s.within(runs/5), func() { again(d) })
+		s.net.After(length+runs*9/10+s.within(runs/5), func() { again(d) })
 	}
 	s.locked(func() {
 		s.stalled = true
 		for _, d := range daemons {
-			s.after(s.within(min(period, time.Second)), func() { again(d) })
+			s.net.After(s.within(min(period, time.Second)), func() { again(d) })
 		}
 	})
 }
@@ -85,7 +85,7 @@ func (s *stage) flap(length, period time.Duration, daemons ...*daemon) {
 func (s *stage) calm() { s.locked(func() { s.stalled = false }) }
 
 func (s *stage) numbers(at *daemon, opts ...replicated.Option) *replicated.Map[int] {
-	m, err := replicated.OpenMap[int](s.t.Context(), s.Open(at.name, "s", opts...), "m")
+	m, err := replicated.OpenMap[int](s.t.Context(), s.Open(at.Name, "s", opts...), "m")
 	if err != nil {
 		s.t.Fatal(err)
 	}

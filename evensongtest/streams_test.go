@@ -16,12 +16,19 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/sim/network"
+	"evensong/replicated"
 )
 
 // streamPair returns both ends of a connection between two machines.
 func streamPair(t *testing.T, c *Cluster, from, to string) (dialed, accepted net.Conn) {
 	t.Helper()
-	dialer, acceptor := c.Streams(from, 4900), c.Streams(to, 4901)
+	return connectPair(t, c.Streams(from, 4900), c.Streams(to, 4901))
+}
+
+func connectPair(t *testing.T, dialer, acceptor replicated.Streams) (dialed, accepted net.Conn) {
+	t.Helper()
 	dialed, err := dialer.Dial(t.Context(), acceptor.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -51,7 +58,7 @@ func TestStreamsKeepBytesAcrossPartitions(t *testing.T) {
 			c := Start(t, "a", "b")
 			out, in := streamPair(t, c, "a", to)
 			c.Partition("a")
-			sent := sendRandom(out, flowBytes+100)
+			sent := sendRandom(out, network.FlowBytes+100)
 			_ = in.SetReadDeadline(time.Now().Add(time.Second))
 			first, err := io.ReadAll(in)
 			isBlocked := len(first) == 0 && errors.Is(err, os.ErrDeadlineExceeded)
@@ -90,19 +97,19 @@ func TestStreamsHaveTheDelayOfTheirLink(t *testing.T) {
 func TestStreamsFillANarrowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Config{Delay: 20 * time.Millisecond}.Start(t, "a", "b")
-		narrow := lane{byteTime: 800 * time.Nanosecond, queue: 50 * time.Millisecond}
-		c.inject(func(d *daemon) { d.faults.out = narrow }, c.daemons[0])
+		narrow := network.Lane{ByteTime: 800 * time.Nanosecond, Queue: 50 * time.Millisecond}
+		c.inject(func(d *daemon) { d.Out = narrow }, c.daemons[0])
 		out, in := streamPair(t, c, "a", "b")
 		begin := time.Now()
 		sent := sendRandom(out, 3<<20)
 		got, err := io.ReadAll(in)
-		share := float64(time.Duration(len(got))*narrow.byteTime) / float64(time.Since(begin))
-		c.inject(func(d *daemon) { narrow = d.faults.out }, c.daemons[0])
+		share := float64(time.Duration(len(got))*narrow.ByteTime) / float64(time.Since(begin))
+		c.inject(func(d *daemon) { narrow = d.Out }, c.daemons[0])
 		if err != nil || !bytes.Equal(got, sent) {
 			t.Errorf("%d other bytes arrive: %v", len(got), err)
 		}
-		if share < 0.8 || share > 1 || narrow.dropped == 0 {
-			t.Errorf("the stream gets %.2f of the link, whose queue drops %d bytes", share, narrow.dropped)
+		if share < 0.8 || share > 1 || narrow.Dropped == 0 {
+			t.Errorf("the stream gets %.2f of the link, whose queue drops %d bytes", share, narrow.Dropped)
 		}
 	})
 }
@@ -192,8 +199,9 @@ func TestStreamsRetransmit(t *testing.T) {
 func TestStreamsReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := Start(t, "a", "b")
-		out, in := streamPair(t, c, "a", "b")
-		c.inject(func(*daemon) { out.(*stream).isOfDaemon = true }, c.daemons[0])
+		var dialer *network.Listener
+		c.inject(func(d *daemon) { dialer, _ = d.ListenForDaemon(4900) }, c.daemons[0])
+		out, in := connectPair(t, dialer, c.Streams("b", 4901))
 		c.Partition("a")
 		sendRandom(out, 100)
 		time.Sleep(ms)

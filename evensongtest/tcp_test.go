@@ -14,6 +14,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/streams"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
@@ -24,7 +25,7 @@ var transports = []string{"udp", "tcp"}
 // A stop, a cut or a kill pauses writes at most 20 ms longer than on UDP with refusals.
 func TestFailoverOnTCP(t *testing.T) {
 	for name, fault := range map[string]func(*daemon){
-		"stop": hang, "cut": func(d *daemon) { d.part = 1 }, "kill": (*daemon).crash,
+		"stop": hang, "cut": func(d *daemon) { d.Part = 1 }, "kill": (*daemon).crash,
 	} {
 		for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 3), 60) {
 			var pauses []time.Duration
@@ -32,7 +33,7 @@ func TestFailoverOnTCP(t *testing.T) {
 				onStage(t, Config{Seed: seed, Transport: transport, refuses: true}, 3+2*int(seed/3%2), func(s *stage) {
 					victim := s.daemons[seed%3]
 					m := s.numbers(s.other(victim))
-					s.locked(func() { s.after(100*ms+s.within(100*ms), func() { fault(victim) }) })
+					s.locked(func() { s.net.After(100*ms+s.within(100*ms), func() { fault(victim) }) })
 					pauses = append(pauses, s.update(m, 2*ms, 500*ms).longest())
 				})
 			}
@@ -52,7 +53,7 @@ func TestReturnOnTCP(t *testing.T) {
 		for seed := range testseed.Of(t, 1, 20) {
 			onStage(t, Config{Seed: seed<<8 | uint64(i), Transport: "tcp"}, 3, func(s *stage) {
 				victim := s.daemons[i%3]
-				s.inject(func(d *daemon) { d.part = 1 }, victim)
+				s.inject(func(d *daemon) { d.Part = 1 }, victim)
 				time.Sleep(length + s.within(length/20))
 				began := time.Now()
 				s.Heal()
@@ -61,7 +62,7 @@ func TestReturnOnTCP(t *testing.T) {
 				took := time.Since(began)
 				worst = max(worst, took)
 				if took > 1500*ms {
-					t.Errorf("seed %d: after a cut of %v, %s writes again after %v", seed, length, victim.name, took)
+					t.Errorf("seed %d: after a cut of %v, %s writes again after %v", seed, length, victim.Name, took)
 				}
 			})
 		}
@@ -85,13 +86,13 @@ func TestSpikesOnTCP(t *testing.T) {
 				switch {
 				case to == from:
 				case isStall:
-					c.Stall(from.name, to.name, time.Second)
+					c.Stall(from.Name, to.Name, time.Second)
 				default:
-					c.SetDelay(from.name, to.name, trip/2+time.Second)
+					c.SetDelay(from.Name, to.Name, trip/2+time.Second)
 				}
 			}
 			time.Sleep(10 * time.Second)
-			c.inject(func(to *daemon) { c.link(from, to).delay = trip / 2 }, c.daemons...)
+			c.inject(func(to *daemon) { from.Link(to.Machine).Delay = trip / 2 }, c.daemons...)
 			time.Sleep(5 * time.Second)
 			sent := stop()
 			time.Sleep(5 * time.Second)
@@ -138,7 +139,7 @@ func TestLargerPacketsOnTCP(t *testing.T) {
 		r.sizes, r.mbit = []int{1, 1, 1}, 1
 		r.queue = 200 * ms
 		synctest.Test(t, func(t *testing.T) {
-			x := &linkTrial{linkRow: r, uplinks: make([]lane, 3)}
+			x := &linkTrial{linkRow: r, uplinks: make([]network.Lane, 3)}
 			x.connect(t, 1)
 			c := x.c
 			holder, conn := newProgram(t, c, c.daemons[0]).hold("job"), c.Dial("a1")
@@ -185,7 +186,7 @@ func TestLocksUnderLossOnTCP(t *testing.T) {
 			defer cancel()
 			var holders, terms atomic.Int64
 			for _, d := range s.daemons {
-				space := s.Open(d.name, "demo")
+				space := s.Open(d.Name, "demo")
 				go func() {
 					for ctx.Err() == nil {
 						_ = space.Lock(ctx, "passed", func(held context.Context, _ replicated.Token) error {
@@ -245,7 +246,7 @@ func TestFaultsOfStreams(t *testing.T) {
 
 // One seed is one history, although goroutines carry the packets.
 func TestSeedRepeatsOnTCP(t *testing.T) {
-	var histories [2][]line
+	var histories [2][]network.Line
 	for i := range histories {
 		onStage(t, Config{Seed: 7, Transport: "tcp"}, 4, func(s *stage) {
 			m := s.numbers(s.daemons[0])
@@ -258,7 +259,7 @@ func TestSeedRepeatsOnTCP(t *testing.T) {
 			time.Sleep(3 * time.Second)
 			s.Heal()
 			s.Resume("d02")
-			s.locked(func() { histories[i] = slices.Clone(s.history.lines) })
+			s.locked(func() { histories[i] = slices.Clone(s.net.History.Lines) })
 		})
 	}
 	if first, second := fmt.Sprint(histories[0]), fmt.Sprint(histories[1]); first != second {

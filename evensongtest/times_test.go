@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
@@ -49,18 +50,20 @@ type minorityFault struct {
 
 func lossy(share float64, in, out bool) func(*daemon) {
 	return func(d *daemon) {
-		d.faults.drops = func(from, _ *daemon) bool { return (from == d && out || from != d && in) && d.c.rnd.Float64() < share }
+		d.Drops = func(from, _ *network.Machine) bool {
+			return (from == d.Machine && out || from != d.Machine && in) && d.Net.Rand.Float64() < share
+		}
 	}
 }
 
 // peerOf returns the daemon at the other end of a faulty daemon's cut link.
-func peerOf(d *daemon) *daemon { return d.c.daemons[(d.i+len(d.c.daemons)/2)%len(d.c.daemons)] }
+func peerOf(d *daemon) *daemon { return d.c.daemons[(d.Index+len(d.c.daemons)/2)%len(d.c.daemons)] }
 
 // apart cuts a daemon from its peer.
 func apart(in, out bool) func(*daemon) {
 	return func(d *daemon) {
 		peer := peerOf(d)
-		d.faults.drops = func(from, to *daemon) bool { return in && from == peer || out && to == peer }
+		d.Drops = func(from, to *network.Machine) bool { return in && from == peer.Machine || out && to == peer.Machine }
 	}
 }
 
@@ -72,19 +75,19 @@ func every2s(length time.Duration, stop, start func(*daemon)) func(*daemon) {
 			return
 		}
 		stop(d)
-		d.c.after(length, func() { start(d) })
-		d.c.after(2*time.Second, func() { again(d) })
+		d.Net.After(length, func() { start(d) })
+		d.Net.After(2*time.Second, func() { again(d) })
 	}
 	return again
 }
 
-func hang(d *daemon) { d.paused = true }
+func hang(d *daemon) { d.Paused = true }
 
 var minorityFaults = []minorityFault{
 	{"none", true, func(*daemon) {}},
 	{"crashed", false, (*daemon).crash},
 	{"hung", false, hang},
-	{"without power", false, func(d *daemon) { d.paused, d.part = true, 1+d.i }},
+	{"without power", false, func(d *daemon) { d.Paused, d.Part = true, 1+d.Index }},
 	{"hung every 2 s", false, every2s(time.Second, hang, (*daemon).resume)},
 	{"restarting at once", false, every2s(50*time.Millisecond, (*daemon).crash, (*daemon).start)},
 	{"restarting after 1 s", false, every2s(time.Second, (*daemon).crash, (*daemon).start)},
@@ -104,10 +107,10 @@ var minorityFaults = []minorityFault{
 	{"cut from one peer", false, apart(true, true)},
 	{"does not hear one peer", false, apart(true, false)},
 	{"does not reach one peer", false, apart(false, true)},
-	{"slow disk", true, func(d *daemon) { d.faults.slowDisk = 4 * time.Second }},
-	{"full disk", true, func(d *daemon) { d.faults.fullDisk = true }},
+	{"slow disk", true, func(d *daemon) { d.SlowDisk = 4 * time.Second }},
+	{"full disk", true, func(d *daemon) { d.FullDisk = true }},
 	{"restarting with a slow disk", false, func(d *daemon) {
-		d.faults.slowDisk = 700 * time.Millisecond
+		d.SlowDisk = 700 * time.Millisecond
 		every2s(50*time.Millisecond, (*daemon).crash, (*daemon).start)(d)
 	}},
 }
@@ -176,10 +179,10 @@ func (p *program) dial(ctx context.Context, network, address string) (net.Conn, 
 }
 
 func newProgram(t *testing.T, c *Cluster, at *daemon) *program {
-	p := &program{c: c, machine: &daemon{c: c, i: len(c.daemons), name: "far"}, running: make(chan struct{})}
+	p := &program{c: c, machine: &daemon{c: c, Machine: &network.Machine{Name: "far"}}, running: make(chan struct{})}
 	close(p.running)
 	var err error
-	p.Space, err = replicated.Open(t.Context(), at.name+":"+portText, "", replicated.WithClient(client.WithDialFunc(p.dial)))
+	p.Space, err = replicated.Open(t.Context(), at.Name+":"+portText, "", replicated.WithClient(client.WithDialFunc(p.dial)))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -197,9 +200,9 @@ func (p *program) crash() {
 }
 
 func (p *program) cutOff() {
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
-	p.machine.part = -1
+	p.c.net.Lock()
+	defer p.c.net.Unlock()
+	p.machine.Part = -1
 }
 
 // hang stops the program until the end of the test.
@@ -218,10 +221,10 @@ func (p *program) hang() {
 func (p *program) home() *daemon {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.c.mu.Lock()
-	defer p.c.mu.Unlock()
+	p.c.net.Lock()
+	defer p.c.net.Unlock()
 	last := p.conns[len(p.conns)-1].(*conn)
-	if last.closed || last.over || time.Since(p.dialed) < moveTime {
+	if last.Closed || last.over || time.Since(p.dialed) < moveTime {
 		return nil
 	}
 	return last.to
@@ -398,8 +401,8 @@ func newTrial(t *testing.T, f minorityFault, seed uint64, daemons int, calm bool
 	}
 	x.sound = c.daemons[(first+daemons-1)%daemons]
 	for _, d := range []*daemon{x.faulty[0], x.sound} {
-		x.holders = append(x.holders, newProgram(t, c, d).hold(d.name))
-		x.updates = append(x.updates, newProgram(t, c, d).update(t, d.name, &x.calm))
+		x.holders = append(x.holders, newProgram(t, c, d).hold(d.Name))
+		x.updates = append(x.updates, newProgram(t, c, d).update(t, d.Name, &x.calm))
 		x.watches = append(x.watches, newProgram(t, c, d).watch(t))
 	}
 	x.crashed = newSuccession(t, c, "crashed", x.sound, x.faulty[0])
@@ -411,12 +414,12 @@ func newTrial(t *testing.T, f minorityFault, seed uint64, daemons int, calm bool
 
 // run begins the fault, lets three holders of locks fail beside it, and judges the times.
 func (x *trial) run() (got outcome) {
-	x.mu.Lock()
-	x.history.add("", fmt.Sprintf("%s, from %s on", x.fault.name, x.faulty[0].name))
+	x.net.Lock()
+	x.net.History.Add("", fmt.Sprintf("%s, from %s on", x.fault.name, x.faulty[0].Name))
 	for _, d := range x.faulty {
 		x.fault.begin(d)
 	}
-	x.mu.Unlock()
+	x.net.Unlock()
 	time.Sleep(time.Duration(x.rnd.Int64N(int64(2 * time.Second))))
 	failed := time.Now()
 	x.crashed.holder.crash()
@@ -465,12 +468,12 @@ func TestTimesWithSlowTimers(t *testing.T) {
 				c := Config{Seed: seed}.start(t, timeout, strings.Fields("a b c d e")[:3+2*(seed%2)])
 				var holders []*term
 				for _, d := range c.daemons {
-					holders = append(holders, newProgram(t, c, d).hold(d.name))
+					holders = append(holders, newProgram(t, c, d).hold(d.Name))
 				}
 				dead := newSuccession(t, c, "dead", c.daemons[0], c.daemons[1])
 				for range 3 {
 					time.Sleep(time.Duration(r.Int64N(int64(lease))))
-					name := c.daemons[r.IntN(len(c.daemons))].name
+					name := c.daemons[r.IntN(len(c.daemons))].Name
 					c.Pause(name)
 					time.Sleep(time.Duration(r.Int64N(int64(2 * lease))))
 					c.Resume(name)

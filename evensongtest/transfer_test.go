@@ -18,8 +18,8 @@ func TestDistantStateTransfer(t *testing.T) {
 	const values, valueBytes = 120, 100_000
 	onStage(t, Config{Delay: 50 * ms}, 3, func(s *stage) {
 		far := s.daemons[2]
-		s.Crash(far.name)
-		m, err := replicated.OpenMap[string](s.t.Context(), s.Open(s.daemons[0].name, "s"), "m")
+		s.Crash(far.Name)
+		m, err := replicated.OpenMap[string](s.t.Context(), s.Open(s.daemons[0].Name, "s"), "m")
 		for i := 0; i < values && err == nil; i++ {
 			err = m.Put(s.t.Context(), fmt.Sprint(i), strings.Repeat("x", valueBytes))
 		}

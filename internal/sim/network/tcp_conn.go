@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package evensongtest
+package network
 
 import (
 	"io"
@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// A stream is one end of a TCP connection between two programs or two daemons. The mutex of the cluster guards it.
+// A stream is one end of a TCP connection between programs or daemons.
 type stream struct {
-	endpoint
+	Endpoint
 	*owner
 	id      int // of the connection
-	local   string
+	local   port
 	in, out *flow
 	isReset bool // it sends no further segment, and answers each with a reset
 
@@ -24,36 +24,36 @@ type stream struct {
 }
 
 // isHeld reports whether a write or a close must wait, given its earliest time.
-func (s *stream) isHeld(until time.Duration) bool { return s.isPaused() || s.c.now() < until }
+func (s *stream) isHeld(until time.Duration) bool { return s.isPaused() || s.n.Now() < until }
 
 // soon schedules an action of this end.
-func (s *stream) soon(do func()) { s.c.soon(turn{s.machine.i, s.out.to.machine.i, s.id}, do) }
+func (s *stream) soon(do func()) { s.n.Soon(Turn{s.machine.Index, s.out.to.machine.Index, s.id}, do) }
 
 // transmit sends a packet to the other end.
 func (s *stream) transmit(bytes int, arrive func()) {
-	s.c.transmit(s.machine, s.out.to.machine, bytes, arrive)
+	s.machine.transmit(s.out.to.machine, bytes, arrive)
 }
 
 func (s *stream) sendReset() {
 	s.transmit(0, func() {
 		s.out.to.isReset = true
-		s.out.to.changed.Broadcast()
+		s.out.to.Changed.Broadcast()
 	})
 }
 
 // Read implements [net.Conn].
 func (s *stream) Read(b []byte) (int, error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	for f := s.in; ; s.changed.Wait() {
+	s.n.Lock()
+	defer s.n.Unlock()
+	for f := s.in; ; s.Changed.Wait() {
 		switch {
-		case s.closed:
+		case s.Closed:
 			return 0, net.ErrClosed
-		case s.reads.passed():
+		case s.Reads.Passed():
 			return 0, os.ErrDeadlineExceeded
 		case f.arrived > 0 || len(b) == 0:
-			if len(f.data) == flowBytes {
-				f.from.changed.Broadcast()
+			if len(f.data) == FlowBytes {
+				f.from.Changed.Broadcast()
 			}
 			n := copy(b, f.data[:f.arrived])
 			f.data = f.data[n:]
@@ -64,30 +64,30 @@ func (s *stream) Read(b []byte) (int, error) {
 			return 0, io.EOF
 		case s.isReset:
 			return 0, syscall.ECONNRESET
-		case s.c.stopped:
-			return 0, errStopped
+		case s.n.Stopped:
+			return 0, ErrStopped
 		}
 	}
 }
 
 // Write implements [net.Conn].
 func (s *stream) Write(b []byte) (written int, err error) {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	for f := s.out; ; s.changed.Wait() {
+	s.n.Lock()
+	defer s.n.Unlock()
+	for f := s.out; ; s.Changed.Wait() {
 		switch {
-		case s.closed:
+		case s.Closed:
 			return written, net.ErrClosed
-		case s.writes.passed():
+		case s.Writes.Passed():
 			return written, os.ErrDeadlineExceeded
 		case s.isHeld(s.writesAt):
 			continue
 		case s.in.hasEnded, s.isReset:
 			return written, syscall.EPIPE
-		case s.c.stopped:
-			return written, errStopped
+		case s.n.Stopped:
+			return written, ErrStopped
 		}
-		n := min(len(b)-written, flowBytes-len(f.data))
+		n := min(len(b)-written, FlowBytes-len(f.data))
 		f.data = append(f.data, b[written:written+n]...)
 		written += n
 		if n > 0 {
@@ -102,21 +102,21 @@ func (s *stream) Write(b []byte) (written int, err error) {
 // Close implements [net.Conn]. The other end still receives all bytes that a program has written. A daemon resets its
 // connections, which discards the bytes that are not under way.
 func (s *stream) Close() error {
-	s.c.mu.Lock()
-	defer s.c.mu.Unlock()
-	for s.isHeld(s.closesAt) && !s.closed {
-		s.changed.Wait()
+	s.n.Lock()
+	defer s.n.Unlock()
+	for s.isHeld(s.closesAt) && !s.Closed {
+		s.Changed.Wait()
 	}
 	s.close()
 	return nil
 }
 
 func (s *stream) close() {
-	if s.closed {
+	if s.Closed {
 		return
 	}
-	s.markClosed()
-	s.c.streams.open = slices.DeleteFunc(s.c.streams.open, func(o *stream) bool { return o == s })
+	s.MarkClosed()
+	s.n.open = slices.DeleteFunc(s.n.open, func(o *stream) bool { return o == s })
 	if !s.isOfDaemon {
 		s.out.schedule()
 	} else if !s.isReset {
@@ -126,7 +126,7 @@ func (s *stream) close() {
 }
 
 // LocalAddr implements [net.Conn].
-func (s *stream) LocalAddr() net.Addr { return addr{"tcp", s.local} }
+func (s *stream) LocalAddr() net.Addr { return s.addrOf(s.local) }
 
 // RemoteAddr implements [net.Conn].
-func (s *stream) RemoteAddr() net.Addr { return addr{"tcp", s.out.to.local} }
+func (s *stream) RemoteAddr() net.Addr { return s.addrOf(s.out.to.local) }

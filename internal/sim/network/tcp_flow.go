@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package evensongtest
+package network
 
 import (
 	"slices"
@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// flowBytes is the capacity of a stream in each direction. At the limit, its writer waits.
-	flowBytes = 4 << 20
+	// FlowBytes is the capacity of a stream in each direction. At the limit, its writer waits.
+	FlowBytes = 4 << 20
 	// segmentBytes is the payload of a packet on a narrow or lossy link. Other links carry offloadBytes in one event.
 	segmentBytes, offloadBytes = 1448, 64 << 10
 	// segmentHeaderBytes is the size of the headers of IP and TCP.
@@ -21,16 +21,11 @@ const (
 
 // transmit sends a packet of TCP with so many bytes of payload. It calls arrive at the other machine, unless the packet
 // is lost.
-func (c *Cluster) transmit(from, to *daemon, bytes int, arrive func()) {
-	if from == to {
-		c.after(networkTime/4, arrive)
-		return
-	}
-	if from.part != to.part || loses(from, to) {
-		return
-	}
-	if took, arrives := c.travelTime(from, to, bytes+segmentHeaderBytes); arrives {
-		c.after(took, arrive)
+func (m *Machine) transmit(to *Machine, bytes int, arrive func()) {
+	if m == to {
+		m.Net.After(LocalTime/4, arrive)
+	} else if took, arrives := m.Send(to, bytes+segmentHeaderBytes); arrives {
+		m.Net.After(took, arrive)
 	}
 }
 
@@ -49,8 +44,7 @@ type transmission struct {
 
 // A flow is one direction of a stream. Its congestion control is that of TCP Reno, so it fills the queue of a narrow
 // link until that drops a packet. The sender learns of a loss from the acknowledgment of a later segment. Without one,
-// it waits for the retransmission timeout, and then sends only probes until one is acknowledged. The mutex of the
-// cluster guards a flow.
+// it waits for the retransmission timeout, and then sends only probes until one is acknowledged.
 type flow struct {
 	from, to *stream
 
@@ -76,7 +70,7 @@ type flow struct {
 }
 
 func newFlow(from, to *stream, trip time.Duration) *flow {
-	return &flow{from: from, to: to, window: 10 * segmentBytes, threshold: flowBytes, trip: trip, deviation: trip / 2}
+	return &flow{from: from, to: to, window: 10 * segmentBytes, threshold: FlowBytes, trip: trip, deviation: trip / 2}
 }
 
 // schedule lets an event call send.
@@ -92,9 +86,9 @@ func (f *flow) schedule() {
 }
 
 func (f *flow) maxSegment() int {
-	out, in := &f.from.machine.faults, &f.to.machine.faults
-	isNarrow := out.out.byteTime > 0 || in.in.byteTime > 0 || out.uplink != nil
-	if isNarrow || out.drops != nil || in.drops != nil {
+	out, in := f.from.machine, f.to.machine
+	isNarrow := out.Out.ByteTime > 0 || in.In.ByteTime > 0 || out.Uplink != nil
+	if isNarrow || out.Drops != nil || in.Drops != nil {
 		return segmentBytes
 	}
 	return min(max(f.window-f.flightBytes, segmentBytes), offloadBytes)
@@ -125,7 +119,7 @@ func (f *flow) next() *segment {
 		return s
 	}
 	n := min(len(f.data)-f.sent, f.maxSegment())
-	if f.isEndSent || (n == 0 && !f.from.closed) {
+	if f.isEndSent || (n == 0 && !f.from.Closed) {
 		return nil
 	}
 	s := &segment{bytes: n}
@@ -137,7 +131,7 @@ func (f *flow) next() *segment {
 
 func (f *flow) transmit(s *segment) {
 	f.transmissions++
-	t := transmission{s, f.transmissions, f.from.c.now()}
+	t := transmission{s, f.transmissions, f.from.n.Now()}
 	f.flight = append(f.flight, t)
 	f.flightBytes += s.bytes
 	f.from.transmit(s.bytes, func() { f.arrive(t) })
@@ -154,7 +148,7 @@ func (f *flow) arrive(t transmission) {
 		f.arrived += f.undelivered[0].bytes
 		f.hasEnded = f.undelivered[0].bytes == 0
 		f.undelivered = f.undelivered[1:]
-		f.to.changed.Broadcast()
+		f.to.Changed.Broadcast()
 	}
 	f.to.transmit(0, func() { f.acknowledge(t) })
 }
@@ -172,7 +166,7 @@ func (f *flow) acknowledge(last transmission) {
 			f.lose(t)
 		}
 	}
-	trip := f.from.c.now() - last.at
+	trip := f.from.n.Now() - last.at
 	f.deviation += ((trip - f.trip).Abs() - f.deviation) / 4
 	f.trip += (trip - f.trip) / 8
 	f.timeouts = 0
@@ -188,7 +182,7 @@ func (f *flow) grow(t transmission) {
 	if f.window >= f.threshold {
 		bytes = max(bytes*segmentBytes/f.window, 1)
 	}
-	f.window = min(f.window+bytes, flowBytes)
+	f.window = min(f.window+bytes, FlowBytes)
 }
 
 func (f *flow) lose(t transmission) {
@@ -207,17 +201,17 @@ func (f *flow) lose(t transmission) {
 func (f *flow) restartTimeout() {
 	const enoughDoublings = 10
 	timeout := (f.trip + max(4*f.deviation, minRetransmit)) << min(f.timeouts, enoughDoublings)
-	f.timeoutAt = f.from.c.now() + min(timeout, maxRetransmit)
+	f.timeoutAt = f.from.n.Now() + min(timeout, maxRetransmit)
 }
 
 // armTimer schedules a call of checkTimeout, unless an earlier one is scheduled.
 func (f *flow) armTimer() {
-	c, at := f.from.c, f.timeoutAt
+	n, at := f.from.n, f.timeoutAt
 	if len(f.flight) == 0 || f.from.isReset || (f.timerAt != 0 && f.timerAt <= at) {
 		return
 	}
 	f.timerAt = at
-	c.after(at-c.now(), func() {
+	n.After(at-n.Now(), func() {
 		if f.timerAt == at {
 			f.timerAt = 0
 			f.checkTimeout()
@@ -227,7 +221,7 @@ func (f *flow) armTimer() {
 
 // checkTimeout sends the oldest segment as a probe, if the retransmission timeout has passed.
 func (f *flow) checkTimeout() {
-	if len(f.flight) > 0 && !f.from.isReset && f.from.c.now() >= f.timeoutAt {
+	if len(f.flight) > 0 && !f.from.isReset && f.from.n.Now() >= f.timeoutAt {
 		f.timeouts++
 		f.restartTimeout()
 		f.transmit(f.flight[0].segment)

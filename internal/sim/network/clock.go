@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package evensongtest
+package network
 
 import (
 	"cmp"
@@ -12,13 +12,13 @@ import (
 	"evensong/internal/sim/virtual"
 )
 
-// maxTime bounds the virtual time of a test. The daemons always have a next token to send, so testing/synctest does not
+// MaxTime bounds the virtual time of a test. The daemons always have a next token to send, so testing/synctest does not
 // see a deadlock if a call waits for ever. The test would run until "go test" ends it.
-const maxTime = 6 * time.Hour
+const MaxTime = 6 * time.Hour
 
 // clock performs events when their time has come. Time in a bubble of testing/synctest advances only when all its
 // goroutines wait. So each event finds the programs at rest, and events never run side by side. That makes a run
-// repeatable. The mutex of the cluster guards the clock.
+// repeatable.
 type clock struct {
 	begin    time.Time
 	events   virtual.Queue[func()]
@@ -27,15 +27,15 @@ type clock struct {
 	eventAt  time.Duration // the time of the running events; zero: no event runs
 	busy     bool          // an event is under way, or the clock has stopped
 	done     chan struct{} // closed when run has ended
-	requests []request     // see soon
+	requests []request     // see Soon
 }
 
-// A turn orders the requests of one instant: by two machines, and then by a connection between them.
-type turn struct{ from, to, id int }
+// A Turn orders the requests of one instant: by two machines, and then by a connection between them.
+type Turn struct{ From, To, ID int }
 
 // A request is an action that a goroutine has passed to the clock.
 type request struct {
-	turn
+	Turn
 	at time.Duration
 	do func()
 }
@@ -56,37 +56,37 @@ func (c *clock) run(step func() bool) {
 	}
 }
 
-// now is the time since the start of the cluster.
-func (c *clock) now() time.Duration {
+// Now is the time since the start of the network.
+func (c *clock) Now() time.Duration {
 	if c.eventAt != 0 {
 		return c.eventAt // time stands still during an event, and time.Since is slow
 	}
 	return time.Since(c.begin)
 }
 
-// after schedules an event.
-func (c *clock) after(d time.Duration, do func()) {
-	c.events.Push(c.now()+d, do)
+// After schedules an event.
+func (c *clock) After(d time.Duration, do func()) {
+	c.events.Push(c.Now()+d, do)
 	c.arm()
 }
 
-// soon schedules an action for the next instant, when all goroutines have come to rest. The actions run in the order of
+// Soon schedules an action for the next instant, when all goroutines have come to rest. The actions run in the order of
 // their turns, so the order in which goroutines have run does not change the random numbers that each action draws.
-func (c *clock) soon(t turn, do func()) {
-	now := c.now()
+func (c *clock) Soon(t Turn, do func()) {
+	now := c.Now()
 	if n := len(c.requests); n == 0 || c.requests[n-1].at < now {
-		c.after(1, c.serveRequests)
+		c.After(1, c.serveRequests)
 	}
 	c.requests = append(c.requests, request{t, now, do})
 }
 
 // serveRequests performs the requests of the previous instant.
 func (c *clock) serveRequests() {
-	n := slices.IndexFunc(c.requests, func(r request) bool { return r.at == c.now() })
+	n := slices.IndexFunc(c.requests, func(r request) bool { return r.at == c.Now() })
 	if n < 0 {
 		n = len(c.requests)
 	}
-	slices.SortStableFunc(c.requests[:n], func(a, b request) int { return cmp.Or(a.from-b.from, a.to-b.to, a.id-b.id) })
+	slices.SortStableFunc(c.requests[:n], func(a, b request) int { return cmp.Or(a.From-b.From, a.To-b.To, a.ID-b.ID) })
 	for i := range n {
 		c.requests[i].do()
 	}
@@ -99,21 +99,21 @@ func (c *clock) arm() {
 		return
 	}
 	c.armed = c.events.Next()
-	c.timer.Reset(c.armed - c.now())
+	c.timer.Reset(c.armed - c.Now())
 }
 
 // advance performs all events that are due.
 func (c *clock) advance() {
 	c.armed, c.busy = virtual.Never, true
-	c.eventAt = c.now()
+	c.eventAt = c.Now()
 	for c.events.Next() <= c.eventAt {
 		_, do := c.events.Pop()
 		do()
 	}
 	c.busy = false
-	if c.now() > maxTime {
+	if c.Now() > MaxTime {
 		stacks := make([]byte, 1<<20)
-		panic(fmt.Sprintf("evensongtest: the test has run for %v of virtual time; probably a call waits for ever. All goroutines:\n\n%s", maxTime, stacks[:runtime.Stack(stacks, true)]))
+		panic(fmt.Sprintf("evensongtest: the test has run for %v of virtual time; probably a call waits for ever. All goroutines:\n\n%s", MaxTime, stacks[:runtime.Stack(stacks, true)]))
 	}
 	c.arm()
 	c.eventAt = 0
