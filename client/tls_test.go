@@ -78,18 +78,17 @@ func TestTLS(t *testing.T) {
 func startPatientDaemon(t testing.TB, cfg daemon.Config) string {
 	t.Helper()
 	loopback := netip.MustParseAddrPort("127.0.0.1:0")
-	inc, random, err := host.NewIdentity()
-	if err != nil {
-		t.Fatal(err)
-	}
 	machine := node.Config{
-		Me: evs.ProcID{Name: "d", Inc: inc}, Cluster: t.Name(), MaxSessions: cfg.MaxSessions,
+		Me: evs.ProcID{Name: "d"}, Cluster: t.Name(), MaxSessions: cfg.MaxSessions,
 		Session: session.Config{TLSRequired: cfg.TLSRequired, ConnectTimeout: time.Hour, AuthTimeout: time.Hour},
 	}
 	shell := host.Config{Listen: []netip.AddrPort{loopback}, TLS: cfg.TLS, MaxSessions: cfg.MaxSessions}
 	shell.Transport.Bind = loopback
 	shell.Slack = testwait.Slack
-	h, err := host.Start(shell, func(host.Boot) (host.Machine, error) { return node.New(machine, random, 0) })
+	h, err := host.Start(shell, func(b host.Boot) (host.Machine, error) {
+		machine.Me.Inc = b.Incarnation
+		return node.New(machine, b.Rand, 0)
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,12 +31,8 @@ func start(t *testing.T, loop host.LoopKind) (*host.Host, *Control) {
 		t.Fatal(err)
 	}
 	cfg.Open = c.Open
-	h, err := host.Start(cfg, func(host.Boot) (host.Machine, error) {
-		inc, rnd, err := host.NewIdentity()
-		if err != nil {
-			return nil, err
-		}
-		return node.New(node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true}, rnd, 0)
+	h, err := host.Start(cfg, func(b host.Boot) (host.Machine, error) {
+		return node.New(node.Config{Me: evs.ProcID{Name: "a", Inc: b.Incarnation}, Accelerated: true}, b.Rand, 0)
 	})
 	if err != nil {
 		t.Fatal(err)

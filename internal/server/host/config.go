@@ -5,11 +5,14 @@ package host
 import (
 	"cmp"
 	"context"
+	crand "crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"math/rand/v2"
+	"net"
 	"net/netip"
 	"os"
 	"runtime"
@@ -18,6 +21,7 @@ import (
 
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
@@ -145,6 +149,12 @@ type Config struct {
 	ownProc bool
 	// EditDisk lets a test replace the storage of replicated data, unless it is nil.
 	EditDisk func(*disk.Config)
+	// Rand lets a test choose the random numbers of the daemon. Nil means a generator that the system has seeded.
+	Rand *rand.Rand
+	// Listener lets a test add clients of a simulated network, unless it is nil. The host closes it.
+	Listener net.Listener
+	// Applied lets a test see the data after each input that may have changed it, unless it is nil.
+	Applied func(*data.State)
 	// checkPause replaces the constant with this name, unless it is zero.
 	checkPause time.Duration
 }
@@ -181,6 +191,11 @@ func (c *Config) setDefaults() {
 	c.ClientTimeout = cmp.Or(c.ClientTimeout, DefaultClientTimeout)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.Rand == nil { // the generator makes the secrets of package slots, so one result must not reveal others
+		var seed [32]byte
+		_, _ = crand.Read(seed[:]) // never fails
+		c.Rand = rand.New(rand.NewChaCha8(seed))
 	}
 	if c.Alone {
 		c.ownProc, c.ownMemory = goruntime.CanPreempt(), os.Getenv("GOGC") == ""

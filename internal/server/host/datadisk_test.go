@@ -151,14 +151,13 @@ func (k *keeper) start(durability string) error {
 	}
 	var err error
 	k.host, err = Start(cfg, func(b Boot) (Machine, error) {
-		inc, rnd, err := NewIdentity()
-		if err = cmp.Or(err, k.fail); err != nil {
-			return nil, err
+		if k.fail != nil {
+			return nil, k.fail
 		}
-		n := node.Config{Me: evs.ProcID{Name: "a", Inc: inc}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, Started: uint64(time.Now().UnixMicro())}
+		n := node.Config{Me: evs.ProcID{Name: "a"}, Accelerated: true, DataVoters: []string{"a"}, DataDurable: cfg.DataOnDisk, Started: uint64(time.Now().UnixMicro())}
 		n.DataLog = k.dataLog
 		b.Configure(&n)
-		k.node, err = node.New(n, rnd, 0)
+		k.node, err = node.New(n, b.Rand, 0)
 		return k.node, err
 	})
 	return err

@@ -3,16 +3,11 @@
 package host
 
 import (
-	crand "crypto/rand"
-	"encoding/binary"
-	"fmt"
-	"math/rand/v2"
 	"net/netip"
 	"time"
 
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/buf"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 )
 
@@ -95,15 +90,3 @@ type (
 )
 
 var _ Machine = (*node.Machine)(nil)
-
-// NewIdentity returns a random incarnation for a daemon and the random numbers of its machine. By the incarnation,
-// other daemons notice that a daemon has crashed and started again (M-1).
-func NewIdentity() (evs.Incarnation, *rand.Rand, error) {
-	var b [8 + 32]byte
-	if _, err := crand.Read(b[:]); err != nil {
-		return 0, nil, fmt.Errorf("create an incarnation number: %w", err)
-	}
-	inc := evs.Incarnation(binary.LittleEndian.Uint64(b[:]) | 1) // zero means none
-	// The generator makes the secrets of package slots, so one result must not reveal others.
-	return inc, rand.New(rand.NewChaCha8([32]byte(b[8:]))), nil
-}

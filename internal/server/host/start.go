@@ -5,6 +5,7 @@ package host
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"runtime"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/persist"
@@ -45,13 +47,17 @@ type Boot struct {
 	DataNeeds int64
 	// KnownVoters are those of the state directory; zero without one.
 	KnownVoters membership.KnownVoters
-	// NewCluster and Slack are from Config.
+	// Incarnation is new at each start, so that other daemons notice a crash and a restart (M-1).
+	Incarnation evs.Incarnation
+	// Rand, NewCluster and Slack are from Config.
+	Rand       *rand.Rand
 	NewCluster bool
 	Slack      time.Duration
 }
 
 // Configure completes the configuration of a daemon's machine.
 func (b *Boot) Configure(n *node.Config) {
+	n.Me.Inc = b.Incarnation
 	n.Stable = b.Stable
 	n.StoredRingSeq = b.RingSeq
 	n.RingJump = b.RingJump
@@ -106,6 +112,9 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	ls, err := listener.Bind(cfg.listeners())
 	if err != nil {
 		return nil, advice.Errorf("%w: %w", ErrBind, err)
+	}
+	if cfg.Listener != nil {
+		ls = append(ls, &listener.Listener{Listener: cfg.Listener})
 	}
 	undo = append(undo, func() { listener.CloseAll(ls) })
 	h.setAddrs(ls)
@@ -186,6 +195,8 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 		Addr: h.addr, Stable: c.stateDir != nil, NoGroup: groupErr != nil, Listen: h.tcp,
 		Segments: c.stats.Transport.Path() == transport.PathSegment,
 	}
+	boot.Incarnation = evs.Incarnation(c.cfg.Rand.Uint64() | 1) // zero means none
+	boot.Rand = c.cfg.Rand
 	boot.NewCluster = c.cfg.NewCluster
 	boot.Slack = c.cfg.Slack
 	if c.stateDir != nil {

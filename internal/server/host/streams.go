@@ -21,8 +21,8 @@ import (
 type StreamConfig struct {
 	// Carries says that the ring uses streams. With BesideUDP, it uses UDP for the addresses without one.
 	Carries, BesideUDP bool
-	// Listener and Dial, if not nil, replace TCP at the addresses of Config.Transport, which needs Carries. A host that
-	// has started closes Listener.
+	// Listener and Dial, if not nil, replace TCP at the addresses of Config.Transport. A host that has opened its port
+	// closes Listener.
 	Listener net.Listener
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 	// Advertise is where the other daemons dial this one. The zero value means the address of the host.

@@ -34,8 +34,8 @@ import (
 )
 
 // Assemble prepares daemon number self of a resolved configuration. It returns the settings of the host, and the
-// function that builds the machine once the sockets are bound. That fails with host.ErrConfig. Every call draws a new
-// incarnation (M-1). Each line in log names the daemon. log may be nil.
+// function that builds the machine once the sockets are bound. That fails with host.ErrConfig. Each line in log names
+// the daemon. log may be nil.
 func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.Boot) (host.Machine, error), error) {
 	d := c.Daemons[self]
 	if log == nil {
@@ -83,17 +83,12 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 	if h.Unix == nil {
 		h.UnixUsual = unixPaths(c, clientPort(listen, d.Addr.Port()))
 	}
-	inc, rnd, err := host.NewIdentity()
-	if err != nil {
-		return Config{}, nil, err
-	}
 	n := p.node
 	if h.Memory.Limited() {
 		reduced := n.WithDefaults()
 		log.Info("memory for clients is reduced, because this daemon can use less than 2 GiB", "reason", h.Memory.By,
 			"limit", h.Memory.Bytes, "queues", reduced.QueueMemory, "input", reduced.InputMemory)
 	}
-	n.Me.Inc = inc
 	n.Membership.Dials = h.Streams.Carries
 	n.Membership.Placed = c.Ranked && (bind.Addr().IsUnspecified() || bind == d.Addr) && isHere(d.Addr.Addr())
 	if h.Admin.Foreign = len(c.Local.Bind) == 0 && bind.Addr().IsUnspecified() && isForeign(d.Addr.Addr()); h.Admin.Foreign {
@@ -110,7 +105,7 @@ func Assemble(c *config.Config, self int, log *slog.Logger) (Config, func(host.B
 		b.NoGroup = b.NoGroup || len(h.Transport.Groups) == 0
 		n := booted(n, c, self, b)
 		n.Started = uint64(time.Now().UnixMicro())
-		m, err := node.New(n, rnd, 0)
+		m, err := node.New(n, b.Rand, 0)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
 		}

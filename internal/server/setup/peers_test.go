@@ -207,7 +207,7 @@ func TestPeersByName(t *testing.T) {
 // start starts a daemon whose machine has no peers.
 func start(t *testing.T, name string, cfg Config) *Daemon {
 	t.Helper()
-	d, err := Start(cfg, func(host.Boot) (host.Machine, error) { return newMachine(name) })
+	d, err := Start(cfg, func(b host.Boot) (host.Machine, error) { return newMachine(name, b) })
 	if err != nil {
 		t.Fatal(err)
 	}

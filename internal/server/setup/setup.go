@@ -82,7 +82,14 @@ func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, er
 		return nil, fmt.Errorf("%w: %w", host.ErrConfig, err)
 	}
 	d.showPeerCertificate()
-	cfg.Open = d.open
+	open := cfg.Open
+	cfg.Open = func(h *host.Host) error {
+		err := d.open(h)
+		if err == nil && open != nil {
+			err = open(h)
+		}
+		return err
+	}
 	cfg.Background = append(cfg.Background, d.find, d.serveEtcd, d.followRenewals)
 	d.cfg = cfg
 	if _, err = host.Start(cfg.Config, build); err != nil {

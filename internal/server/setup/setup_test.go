@@ -34,14 +34,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 var local = host.Config{Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}}
 
 // machine builds the machine of a daemon without peers.
-func machine(host.Boot) (host.Machine, error) { return newMachine("a") }
+func machine(b host.Boot) (host.Machine, error) { return newMachine("a", b) }
 
-func newMachine(name string) (*node.Machine, error) {
-	inc, rnd, err := host.NewIdentity()
-	if err != nil {
-		return nil, err
-	}
-	return node.New(node.Config{Me: evs.ProcID{Name: name, Inc: inc}, Accelerated: true}, rnd, 0)
+func newMachine(name string, b host.Boot) (*node.Machine, error) {
+	return node.New(node.Config{Me: evs.ProcID{Name: name, Inc: b.Incarnation}, Accelerated: true}, b.Rand, 0)
 }
 
 // stubborn does not leave its cluster.
@@ -54,8 +50,8 @@ func TestRun(t *testing.T) {
 	signals := make(chan os.Signal)
 	ran := make(chan error)
 	go func() {
-		ran <- Run(context.Background(), Config{Config: local}, func(host.Boot) (host.Machine, error) {
-			m, err := newMachine("a")
+		ran <- Run(context.Background(), Config{Config: local}, func(b host.Boot) (host.Machine, error) {
+			m, err := newMachine("a", b)
 			return stubborn{m}, err
 		}, signals)
 	}()

@@ -69,13 +69,9 @@ func startServer(name, dir string, set func(*host.Config, *node.Config)) (*serve
 		set(&hc, &nc)
 	}
 	var err error
-	s.host, err = host.Start(hc, func(host.Boot) (host.Machine, error) {
-		inc, rnd, err := host.NewIdentity()
-		if err != nil {
-			return nil, err
-		}
-		nc.Me.Inc = inc
-		return node.New(nc, rnd, 0)
+	s.host, err = host.Start(hc, func(b host.Boot) (host.Machine, error) {
+		nc.Me.Inc = b.Incarnation
+		return node.New(nc, b.Rand, 0)
 	})
 	if err != nil {
 		return nil, err
