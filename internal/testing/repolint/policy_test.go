@@ -93,6 +93,7 @@ var policy = []struct{ name, dir, may string }{
 	{"streams", "internal/server/streams", "transport tlsgate"},
 	{"config", "internal/server/config", "node password seal secret textfile streams"},
 	{"virtual", "internal/sim/virtual", "packet"},
+	{"network", "internal/sim/network", "virtual"},
 	{"sim", "internal/sim", "check virtual disk"},
 	{"logging", "internal/server/logging", "config termsafe"},
 	{"statedir", "internal/server/statedir", "disk"},
@@ -102,6 +103,7 @@ var policy = []struct{ name, dir, may string }{
 		"budget password statedir goruntime listener streams seal api ping inproc version termsafe"},
 	{"control", "internal/server/control", "host admin config"},
 	{"setup", "internal/server/setup", "control"},
+	{"rig", "internal/sim/rig", "setup network"},
 
 	{"datalink", "internal/shared/datalink", "frame"},
 	{"inbox", "internal/shared/inbox", ""},
@@ -121,7 +123,7 @@ var policy = []struct{ name, dir, may string }{
 	{"dataclient", "internal/shared/dataclient", "client datajson"},
 	{"backup", "internal/backup", "dataclient dataserver amount backupfile password scratch termsafe textfile wal"},
 	{"daemon", "daemon", "setup backup replicated"},
-	{"evensongtest", "evensongtest", "sim replicated streams"},
+	{"evensongtest", "evensongtest", "network node replicated streams"},
 
 	{"docs", "docs", ""},                          // the manual's pages, for the program
 	{"testport", "internal/testing/testport", ""}, // reserves ports for tests
@@ -145,9 +147,10 @@ var policy = []struct{ name, dir, may string }{
 	{"testsearch", "internal/testing/testsearch", "testseed"},
 	{"spec", "internal/testing/spec", ""},
 	{"testpause", "internal/testing/testpause", ""},
-	{"testrig", "internal/testing/testrig", "setup testwait"},
 	{"testwire", "internal/testing/testwire", "testrig"},
+	{"testrig", "internal/testing/testrig", "rig testwait"},
 	{"testdaemon", "internal/testing/testdaemon", "daemon testrig testport"},
+	{"scenario", "internal/testing/scenario", "daemon rig testseed"},
 	{"interop", "internal/testing/interop", "client testdaemon check testlong"},
 	{"testrelease", "internal/testing/testrelease", "source testcluster testlong"},
 	{"e2e", "internal/testing/e2e", everything},

@@ -1,0 +1,188 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package rig
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+	"time"
+
+	"evensong/internal/server/disk"
+	"evensong/internal/server/wal"
+)
+
+// diskBytes is the size of each disk.
+const diskBytes = 1 << 40
+
+var errCrashed = errors.New("the daemon has crashed")
+
+// A volume stands between one run of a daemon and the real files of its log. It has the faults SlowDisk and FullDisk of
+// the host. Writes wait in memory until a sync, which takes virtual time, so that a power failure can lose them. Changes
+// of names, and the small files of the state directory, are durable at once.
+//
+// The mutex of the network guards it.
+type volume struct {
+	wal.Dir
+	host  *Host
+	boot  int
+	dead  <-chan struct{}
+	files []*file // that are open
+}
+
+func (v *volume) attach(c *disk.Config) {
+	v.Dir = c.Files
+	c.Files, c.Volume = v, &space{Volume: c.Volume, host: v.host}
+}
+
+// Identity implements [wal.Identifier].
+func (v *volume) Identity(string, string) string { return fmt.Sprint("boot ", v.boot) }
+
+// change performs a change, unless the daemon has crashed.
+func (v *volume) change(do func() error) error {
+	v.host.Net.Lock()
+	defer v.host.Net.Unlock()
+	if isClosed(v.dead) {
+		return errCrashed
+	}
+	return do()
+}
+
+// await waits for the disk.
+func (v *volume) await() {
+	var took time.Duration
+	v.host.Locked(func() { took = v.host.WriteTime() })
+	select {
+	case <-time.After(took):
+	case <-v.dead:
+	}
+}
+
+// end closes the files of a daemon that has crashed.
+func (v *volume) end(losesPower bool) {
+	for _, f := range v.files {
+		if losesPower {
+			f.pending = f.pending[:v.host.Rand.IntN(len(f.pending)+1)]
+		}
+		if err := errors.Join(f.flush(), f.real.Close()); err != nil {
+			v.host.rig.t.Error(err)
+		}
+	}
+	v.files = nil
+}
+
+func (v *volume) open(name string, open func(string) (wal.File, error)) (wal.File, error) {
+	f := &file{volume: v}
+	err := v.change(func() (err error) {
+		if f.real, err = open(name); err == nil {
+			v.files = append(v.files, f)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return f, nil
+}
+
+// Create implements [wal.Dir].
+func (v *volume) Create(name string) (wal.File, error) { return v.open(name, v.Dir.Create) }
+
+// Append implements [wal.Dir].
+func (v *volume) Append(name string) (wal.File, error) { return v.open(name, v.Dir.Append) }
+
+// Rename implements [wal.Dir].
+func (v *volume) Rename(from, to string) error {
+	return v.change(func() error { return v.Dir.Rename(from, to) })
+}
+
+// Remove implements [wal.Dir].
+func (v *volume) Remove(name string) error {
+	return v.change(func() error { return v.Dir.Remove(name) })
+}
+
+// Sync implements [wal.Dir].
+func (v *volume) Sync() error {
+	return v.change(func() error { return nil })
+}
+
+// A file implements [wal.File].
+type file struct {
+	volume  *volume
+	real    wal.File
+	pending []func() error // writes since the last sync
+}
+
+// write queues a write of some bytes.
+func (f *file) write(b []byte, write func([]byte) (int, error)) (n int, err error) {
+	err = f.volume.change(func() error {
+		if f.volume.host.FullDisk && len(b) > 0 {
+			return syscall.ENOSPC
+		}
+		n, b = len(b), slices.Clone(b)
+		f.pending = append(f.pending, func() error {
+			_, err := write(b)
+			return err
+		})
+		return nil
+	})
+	return n, err
+}
+
+func (f *file) flush() (err error) {
+	for _, write := range f.pending {
+		err = errors.Join(err, write())
+	}
+	f.pending = nil
+	return err
+}
+
+func (f *file) Write(b []byte) (int, error) { return f.write(b, f.real.Write) }
+
+func (f *file) WriteAt(b []byte, at int64) (int, error) {
+	return f.write(b, func(b []byte) (int, error) { return f.real.WriteAt(b, at) })
+}
+
+func (f *file) Truncate(size int64) error {
+	_, err := f.write(nil, func([]byte) (int, error) { return 0, f.real.Truncate(size) })
+	return err
+}
+
+func (f *file) Sync() error {
+	f.volume.await()
+	return f.volume.change(f.flush)
+}
+
+func (f *file) Close() error {
+	return f.volume.change(func() error {
+		f.volume.files = slices.DeleteFunc(f.volume.files, func(o *file) bool { return o == f })
+		return errors.Join(f.flush(), f.real.Close())
+	})
+}
+
+// space is the [disk.Volume] of a host. It hides the free space of the real disk, and takes none for the reserve.
+type space struct {
+	disk.Volume
+	host    *Host
+	reserve int64
+}
+
+func (s *space) Space() (free, size int64) {
+	s.host.Net.Lock()
+	defer s.host.Net.Unlock()
+	if s.host.FullDisk {
+		return 0, diskBytes
+	}
+	return diskBytes / 2, diskBytes
+}
+
+func (s *space) Reserve() int64 { return s.reserve }
+
+func (s *space) SetReserve(bytes int64) error {
+	if free, _ := s.Space(); free == 0 && bytes > s.reserve {
+		return syscall.ENOSPC
+	}
+	s.reserve = bytes
+	return nil
+}
