@@ -1,0 +1,225 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package scenario
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"evensong/daemon"
+	"evensong/internal/sim/rig"
+)
+
+const (
+	mostMembers = 5
+	// copyPatience is how long the operator waits for anything that may need a transfer to each member.
+	copyPatience = 3 * Patience
+	// statusPause is the time between two looks at the status.
+	statusPause = 250 * time.Millisecond
+)
+
+// An operator runs a service whose members embed a daemon and a state machine on disk. It follows the manual, and
+// decides only by the reports of package daemon and the results of calls. Only its ledger sees the stores.
+type operator struct {
+	*Scenario
+	ledger  *ledger
+	members []*member
+	names   int         // that it has given out
+	times   Times       // of each store
+	isQuiet atomic.Bool // the members do not write
+
+	backup                    *backup // nil: there is none since the last change of the members
+	hasRecovered, hasRestored bool
+}
+
+// A step is a task of the operator, or an incident with the operator's reaction. do reports false if the operator has
+// waited for a signal in vain.
+type step struct {
+	name    string
+	applies bool
+	do      func() bool
+}
+
+// Operate is a story in which an operator takes random steps, while the members write. The cluster must serve in the
+// end, unless it has had a recovery or a restored volume. The type ledger has the other rules.
+func (s *Scenario) Operate(steps int) {
+	o := &operator{Scenario: s, ledger: &ledger{Scenario: s, stores: map[*Store[[]int]]bool{}}}
+	s.launch, s.KillPrograms = o.launch, o.kill
+	// The size of the database decides how long a transfer takes.
+	o.times = Times{Sync: s.UpTo(100 * time.Millisecond), Copy: []time.Duration{1, 5, 20}[s.Rand.IntN(3)] * time.Second}
+	for range []int{1, 3, 3, 3}[s.Rand.IntN(4)] {
+		o.install()
+	}
+	s.Heal()
+	s.Require(o.awaitService(), "LIVE", "the new cluster does not serve")
+	time.Sleep(15 * time.Second / time.Duration(len(o.members))) // until the daemons have trimmed the log
+	o.backUp()
+	// Each run omits some kinds of steps, which makes long sequences of the others more likely.
+	isOmitted := map[string]bool{}
+	for _, step := range o.steps() {
+		isOmitted[step.name] = s.Rand.IntN(3) == 0
+	}
+	for range steps {
+		time.Sleep(s.UpTo([]time.Duration{time.Second, 5 * time.Second, 25 * time.Second}[s.Rand.IntN(3)]))
+		possible := slices.DeleteFunc(o.steps(), func(x step) bool { return !x.applies || isOmitted[x.name] })
+		if len(possible) > 0 && !o.take(possible[s.Rand.IntN(len(possible))]) {
+			break
+		}
+	}
+	o.conclude()
+}
+
+// steps is the table of steps. The manual allows planned changes only while all voters are complete.
+func (o *operator) steps() []step {
+	n, running := len(o.members), len(o.running())
+	isWhole := running == n
+	return []step{
+		{"add a member", isWhole && n < mostMembers, o.planned(1, func(*member) bool { return o.add() })},
+		{"remove members", isWhole && n > 1, o.planned(n-1, o.remove)},
+		{"move members", isWhole && n < mostMembers, o.planned(n, func(m *member) bool { return o.add() && o.remove(m) })},
+		{"replace members", isWhole && n >= 3, o.planned(n, o.replace)},
+		{"rename members", isWhole && n >= 3, o.planned(n, o.rename)},
+		{"restart members", isWhole, o.planned(n, o.restart)},
+		{"back up", isWhole, o.backUp},
+		{"roll back", isWhole && o.backup != nil, o.rollBack},
+		{"storm", isWhole, o.storm},
+		{"a host goes to repair", isWhole && n >= 3, o.sendAway},
+		{"a host returns", !isWhole, o.takeBack},
+		{"the storage fails", o.backup != nil, o.restoreVolumes},
+		{"hosts are lost", running > 1, o.loseHosts},
+	}
+}
+
+// take takes a step, sometimes beside a short partition.
+func (o *operator) take(x step) bool {
+	o.Note("step: %s", x.name)
+	o.Count(x.name)
+	h, delay, length := o.Hosts[o.Rand.IntN(len(o.Hosts))], o.UpTo(2*time.Second), o.UpTo(2*time.Second)
+	if o.Rand.IntN(4) == 0 {
+		o.Note("cut %s off in %v, for %v", h.Name, delay, length)
+		h.Locked(func() {
+			h.Net.After(delay, func() { h.Part = -1 })
+			h.Net.After(delay+length, func() { h.Part = 0 })
+		})
+	}
+	return x.do()
+}
+
+// conclude ends the writes when all hosts are back, and judges the stores.
+func (o *operator) conclude() {
+	o.Note("the end")
+	serves := o.takeBack()
+	o.isQuiet.Store(true)
+	time.Sleep(callTime)
+	if !serves {
+		o.ledger.judge(nil)
+		o.Require(o.hasRecovered || o.hasRestored, "LIVE", "the cluster does not serve: %q", o.status(nil).Problems)
+		o.Count("stranded")
+		return
+	}
+	for _, m := range o.members {
+		latest := func(ctx context.Context) error { return m.run.db.Load().Latest(ctx) }
+		o.Require(o.retry(latest), "LIVE", "%s does not read", m.name)
+		o.ledger.judge(m.store.Committed().State)
+	}
+}
+
+// install adds a member with an empty volume, and does not start it.
+func (o *operator) install() *member {
+	m := &member{name: o.newName()}
+	m.Host = o.addHost(m.name)
+	o.members = append(o.members, m)
+	o.ledger.swap(m, o.newStore(), "")
+	return m
+}
+
+func (o *operator) newName() string {
+	o.names++
+	return fmt.Sprint("m", o.names)
+}
+
+func (o *operator) newStore() *Store[[]int] { return &Store[[]int]{times: o.times} }
+
+func (o *operator) memberAt(h *rig.Host) *member { return o.members[slices.Index(o.Hosts, h)] }
+
+// running returns the members that are not being repaired.
+func (o *operator) running() []*member {
+	return slices.DeleteFunc(slices.Clone(o.members), func(m *member) bool { return m.isAway })
+}
+
+// some returns between one and most running members, in a random order.
+func (o *operator) some(most int) []*member {
+	all := o.running()
+	o.Rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all[:[]int{most, 1 + o.Rand.IntN(most)}[o.Rand.IntN(2)]]
+}
+
+// console returns the daemon at which the operator works. It avoids one member if it can.
+func (o *operator) console(avoided *member) *daemon.Daemon {
+	for _, m := range o.members {
+		if m != avoided && m.run != nil {
+			return m.run.Daemon
+		}
+	}
+	return avoided.run.Daemon
+}
+
+func (o *operator) status(avoided *member) daemon.Status {
+	status, err := o.console(avoided).Status(o.ctx)
+	o.Require(err == nil, "DAEMONS", "%v", err)
+	return status
+}
+
+// watch looks at a signal until it holds, and reports whether it does.
+func (o *operator) watch(what string, holds func() bool) bool {
+	for begin := time.Now(); time.Since(begin) < copyPatience; time.Sleep(statusPause) {
+		o.check()
+		if holds() {
+			return true
+		}
+	}
+	o.Note("the operator has waited in vain until %s", what)
+	return false
+}
+
+// retry repeats a call until it succeeds, and reports whether it does.
+func (o *operator) retry(call func(context.Context) error) bool {
+	return o.watch("a call succeeds", func() bool {
+		ctx, cancel := context.WithTimeout(o.ctx, Patience)
+		defer cancel()
+		err := call(ctx)
+		if err != nil {
+			o.Note("%v", err)
+		}
+		return err == nil
+	})
+}
+
+// awaitComplete waits until another member lists all voters as complete.
+func (o *operator) awaitComplete(changed *member) bool {
+	return o.watch("all voters are complete", func() bool {
+		status := o.status(changed)
+		lags := func(v daemon.Voter) bool { return !v.Connected || !v.Complete }
+		return status.AcceptsUpdates && !slices.ContainsFunc(status.Voters, lags)
+	})
+}
+
+func (o *operator) addVoter(m *member) bool {
+	o.Note("add the voter %s", m.name)
+	return o.retry(func(ctx context.Context) error { return o.console(m).AddVoter(ctx, m.name) })
+}
+
+// removeVoter removes a name at another member than its own.
+func (o *operator) removeVoter(m *member, name string) bool {
+	o.Note("remove the voter %s", name)
+	return o.retry(func(ctx context.Context) error {
+		if err := o.console(m).RemoveVoter(ctx, name); !errors.Is(err, daemon.ErrNotVoter) {
+			return err
+		}
+		return nil
+	})
+}

@@ -1,0 +1,148 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package scenario
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"evensong/daemon"
+)
+
+// The reactions in this file follow docs/recovery.md, and "A refused store" in docs/disk-machines.md.
+
+// outageTime is how long the operator watches a cluster without a quorum before it recovers.
+const outageTime = 15 * time.Second
+
+func (o *operator) storm() bool {
+	o.Storm(6, Partitions|Crashes|Delays)
+	o.Heal()
+	return o.awaitService()
+}
+
+// sendAway takes a host out of service for a while. Its volume stays intact.
+func (o *operator) sendAway() bool {
+	m := o.some(1)[0]
+	o.CutPower(m.Host)
+	m.isAway = true
+	return true
+}
+
+// takeBack starts the repaired hosts, and makes them voters again.
+func (o *operator) takeBack() bool {
+	for _, m := range o.members {
+		m.isAway = false
+	}
+	o.Heal()
+	return o.awaitService() && !slices.ContainsFunc(o.members, func(m *member) bool { return !o.addVoter(m) })
+}
+
+// restoreVolumes restores some volumes, either from files or from snapshots of their devices.
+func (o *operator) restoreVolumes() bool {
+	o.hasRestored = true
+	failed, isDevice := o.some(len(o.running())), o.Rand.IntN(2) == 0
+	for _, m := range failed {
+		o.CutPower(m.Host)
+	}
+	for _, m := range failed {
+		saved := o.backup.volumes[m]
+		o.ledger.swap(m, saved.store.AfterPowerFailure(), "")
+		if isDevice { // no daemon can notice that
+			o.Note("restore the device of %s", m.name)
+			m.RestoreDevice(o.Dir(m.Host), saved.files)
+			o.ledger.accept(m)
+		} else {
+			o.Note("restore the files of %s", m.name)
+			m.RestoreFiles(o.Dir(m.Host), saved.files)
+		}
+	}
+	o.Count(map[bool]string{true: "restored devices", false: "restored files"}[isDevice])
+	o.ledger.accept(o.members...)
+	if !isDevice {
+		o.ledger.blame(failed[0], "a cluster that continues with directories from files")
+	}
+	o.startHosts(o.Hosts...)
+	return o.awaitService()
+}
+
+// loseHosts destroys some hosts, and replaces them under their names.
+func (o *operator) loseHosts() bool {
+	lost := o.some(len(o.running()) - 1)
+	for _, m := range lost {
+		o.CutPower(m.Host)
+		o.wipe(m, "the loss of a minority of the hosts")
+	}
+	if left := len(o.running()) - len(lost); left <= len(o.members)/2 && !o.recover() {
+		return false
+	}
+	for _, m := range lost {
+		o.StartDaemon(m.Host)
+		if !o.addVoter(m) {
+			return false
+		}
+	}
+	return o.awaitService()
+}
+
+// recover continues with the newest copy, and removes the voters that are being repaired.
+func (o *operator) recover() bool {
+	o.hasRecovered = true
+	time.Sleep(5 * time.Second) // until the daemons have noticed the failure
+	isRecovered := o.retry(func(ctx context.Context) error {
+		status := o.status(nil)
+		copies := status.Copies
+		i := slices.IndexFunc(copies, func(c daemon.Copy) bool { return c.Newest })
+		switch {
+		case status.AcceptsUpdates:
+			return nil
+		case i < 0:
+			return errors.New("the status lists no copy yet")
+		}
+		o.Note("recover from %s", copies[i].Name)
+		o.ledger.accept(o.members[slices.IndexFunc(o.members, func(m *member) bool { return m.name == copies[i].Name })])
+		return o.console(nil).Recover(ctx, daemon.Recovery{From: copies[i].Name})
+	})
+	o.Count("recovery")
+	return isRecovered && !slices.ContainsFunc(o.members, func(m *member) bool {
+		return m.isAway && !o.removeVoter(m, m.name)
+	})
+}
+
+// awaitService applies the remedies that the status asks for, until each running member has written.
+func (o *operator) awaitService() bool {
+	writes := map[*memberRun]int64{}
+	for _, m := range o.running() {
+		writes[m.run] = m.run.writes.Load()
+	}
+	accepted := time.Now()
+	return o.watch("each member writes", func() bool {
+		status := o.status(nil)
+		if status.AcceptsUpdates {
+			accepted = time.Now()
+		}
+		if o.hasRestored && time.Since(accepted) > outageTime {
+			o.recover()
+		}
+		for _, m := range o.running() {
+			if m.run.isRefused.Load() {
+				o.moveAside(m)
+			}
+		}
+		return !slices.ContainsFunc(o.running(), func(m *member) bool { return m.run.writes.Load() == writes[m.run] })
+	})
+}
+
+// moveAside continues without a refused store. It keeps the store, but after a recovery it gives its operations up.
+func (o *operator) moveAside(m *member) {
+	o.Note("move the store of %s aside", m.name)
+	o.Count("refused store")
+	o.end(m, false)
+	o.ledger.keep(m.store)
+	o.ledger.swap(m, o.newStore(), "")
+	if o.hasRecovered {
+		o.ledger.accept(o.members...)
+	}
+	o.StartDaemon(m.Host)
+}
