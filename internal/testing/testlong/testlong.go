@@ -14,7 +14,7 @@
 //
 //	sim       internal/proto, internal/sim and internal/server/wal
 //	virtual   evensongtest
-//	long      all others
+//	long      all others; the step race repeats those of its packages
 //
 // Once compiled, "go test work" may cost 240 s of CPU time. [Cases] leaves it a sample of a large table. Most tests may
 // lower a limit of the product, as long as one test keeps its real size.
