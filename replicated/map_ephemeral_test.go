@@ -150,6 +150,7 @@ func TestEphemeralLateAnswer(t *testing.T) {
 		request := s.keepalive.request
 		s.mu.Unlock()
 		s.handleKept(frame.NativeKeptInfo{Request: request, Time: 2500})
+		synctest.Wait() // a read could overtake the put
 		if v, err := m.Get(ctx, "a"); v != 1 || err != nil {
 			t.Error("the entry does not return:", err)
 		}

@@ -5,6 +5,7 @@ package replicated
 import (
 	"bytes"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,4 +37,30 @@ func withoutKeep(f testwire.Frame) []testwire.Frame {
 		f.Body = bytes.ReplaceAll(f.Body, []byte(`"keep"`), []byte(`"none"`))
 	}
 	return []testwire.Frame{f}
+}
+
+// An update of an entry with a time to live asks the daemon. It outlasts the loss of the answer, but not an outage.
+func TestUpdateWithLostQuestion(t *testing.T) {
+	for want, fault := range map[error]func(*cluster){
+		nil:           func(c *cluster) { c.Cut(0); c.Lag(0, false) },
+		ErrNoMajority: func(c *cluster) { c.Change(func() { c.Outage = true }) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c, ctx := newCluster(t, 1), t.Context()
+			m := openInts(t, c.open(), "m")
+			must(t, m.PutTTL(ctx, "k", 1, time.Minute))
+			c.Set(func() { c.Daemons[0].Holds = []frame.NativeType{frame.NativeMessage} })
+			result := make(chan error)
+			go func() { result <- incrementAll(ctx, m, new(atomic.Int64), "k") }()
+			synctest.Wait()
+			fault(c)
+			if err := <-result; !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+			time.Sleep(2 * time.Minute)
+			if c.Len("m") != 0 {
+				t.Error("the entry has lost its time to live")
+			}
+		})
+	}
 }

@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -43,5 +44,26 @@ func TestUpdateAwaitsResumingCopy(t *testing.T) {
 		if len(all) > 0 || err != nil {
 			t.Errorf("RESUMING: after the update, the copy has %v, %v", all, err)
 		}
+	})
+}
+
+// If a copy does not come, calls end after their timeout. An update has taken effect all the same.
+func TestCopyDoesNotCome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, ctx := newCluster(t, 1), t.Context()
+		s := c.open()
+		m, other := openInts(t, s, "m"), openInts(t, s, "other")
+		c.Set(func() { c.Daemons[0].Holds = opens })
+		c.Cut(0)
+		time.Sleep(time.Second)
+		must(t, m.Put(ctx, "k", 1), inTransaction(func(m TxMap[int]) { m.Put("k", 2) })(ctx, other))
+		for _, err := range []error{second(m.Get(ctx, "k")), second(OpenMap[int](ctx, s, "new"))} {
+			if !errors.Is(err, ErrNoMajority) {
+				t.Error(err)
+			}
+		}
+		c.Set(func() { c.Daemons[0].Holds = nil })
+		wantAll(t, m, "k:1")
+		wantAll(t, other, "k:2")
 	})
 }

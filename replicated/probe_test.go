@@ -29,3 +29,12 @@ func TestLostUpdateBesideReads(t *testing.T) {
 		must(t, <-result)
 	})
 }
+
+// A space repeats a registration that was lost.
+func TestLostRegistration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.Set(func() { c.Drop = 1 })
+		must(t, second(c.open().Counter("n").Add(t.Context(), 1)))
+	})
+}

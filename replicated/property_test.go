@@ -96,14 +96,24 @@ func grows(t *testing.T, m *Map[limit], stop <-chan struct{}) {
 	}
 }
 
-func testOnce(t *testing.T, seed uint64) {
+// unsteadyCluster returns three daemons behind slow connections. With some seeds, they seem to be of 0.8.0, so that
+// each update of an entry must ask how that entry ends.
+func unsteadyCluster(t *testing.T, seed uint64) *cluster {
 	c := newCluster(t, 3)
 	c.SetDelay(10 * time.Millisecond)
+	if seed%6 == 0 {
+		c.Set(func() { c.Epoch = began })
+	}
+	return c
+}
+
+func testOnce(t *testing.T, seed uint64) {
+	c := unsteadyCluster(t, seed)
 	filler := c.open()
+	padding, err := OpenMap[map[string]string](t.Context(), filler, "limits")
+	must(t, err)
 	for _, key := range keys[10:50] { // so that a copy comes in parts
-		if err := openLimits(t, filler).PutAsync(t.Context(), key, limit{}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, padding.PutAsync(t.Context(), key, map[string]string{"Text": strings.Repeat("x", 2<<10)}))
 	}
 	filler.Close()
 	x := &tally{t: t, acked: map[int64]bool{}}
@@ -231,8 +241,7 @@ func (c *clerk) watch(stop <-chan struct{}) {
 }
 
 func testBank(t *testing.T, seed uint64) {
-	c := newCluster(t, 3)
-	c.SetDelay(10 * time.Millisecond)
+	c := unsteadyCluster(t, seed)
 	var moved, unknown atomic.Int64
 	var work, watch sync.WaitGroup
 	stop := make(chan struct{})
