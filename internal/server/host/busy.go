@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/node"
-	"evensong/internal/server/goruntime"
 )
 
 // busyGap is the shortest pause of the loop that can count as busy: two steps of a roll call with the default timers.
@@ -56,7 +55,7 @@ func (c *core) noteWork() {
 		c.work = workMeter{wasOff: true} // after a reload, this time must not count as one long pause
 		return
 	}
-	if c.work.isBusy(c.now, goruntime.ProcessCPU) {
+	if c.work.isBusy(c.now, c.cfg.ProcessCPU) {
 		m.HandleBusy(c.now, &c.fx)
 		c.perform()
 	}

@@ -57,7 +57,8 @@ func TestWorkIsMeasuredOnlyForRollCalls(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &core{m: m, now: now, work: workMeter{lastTurn: now, sampledAt: now - busyGap}}
+		c := &core{cfg: &Config{}, m: m, now: now, work: workMeter{lastTurn: now, sampledAt: now - busyGap}}
+		c.cfg.setDefaults()
 		c.noteWork()
 		if c.work.sampledAt != want {
 			t.Errorf("setting %v: the last sample is from %v, want %v", setting, c.work.sampledAt, want)

@@ -151,6 +151,8 @@ type Config struct {
 	EditDisk func(*disk.Config)
 	// Rand lets a test choose the random numbers of the daemon. Nil means a generator that the system has seeded.
 	Rand *rand.Rand
+	// ProcessCPU lets a test in virtual time hide the real CPU time. Nil means goruntime.ProcessCPU.
+	ProcessCPU func() time.Duration
 	// Listener lets a test add clients of a simulated network, unless it is nil. The host closes it.
 	Listener net.Listener
 	// Applied lets a test see the data after each input that may have changed it, unless it is nil.
@@ -191,6 +193,9 @@ func (c *Config) setDefaults() {
 	c.ClientTimeout = cmp.Or(c.ClientTimeout, DefaultClientTimeout)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
+	}
+	if c.ProcessCPU == nil {
+		c.ProcessCPU = goruntime.ProcessCPU
 	}
 	if c.Rand == nil { // the generator makes the secrets of package slots, so one result must not reveal others
 		var seed [32]byte

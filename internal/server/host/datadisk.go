@@ -106,7 +106,7 @@ func (d *dataDisk) open() error {
 	if err != nil {
 		return fmt.Errorf("state directory: %w", err)
 	}
-	d.id, d.newID, err = d.core.stateDir.LoadID(files.Files)
+	d.id, d.newID, err = d.core.stateDir.LoadID(files.Files, cfg.Rand)
 	if err != nil {
 		return fmt.Errorf("state directory: %w", statedir.WithAdvice(err))
 	}

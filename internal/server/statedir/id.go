@@ -41,7 +41,7 @@ func ReadID(dir string) (id uint64, exists bool, err error) {
 
 // LoadID returns the number of the daemon, and draws it at the first start. If its file is damaged or missing, the
 // files of the data tell the number. The caller reports a repair, because its start can still fail.
-func (d *Dir) LoadID(data wal.Dir) (id uint64, repaired bool, err error) {
+func (d *Dir) LoadID(data wal.Dir, rnd *rand.Rand) (id uint64, repaired bool, err error) {
 	dir := d.cfg.Path
 	id, exists, err := ReadID(dir)
 	if id != 0 || err != nil {
@@ -54,7 +54,7 @@ func (d *Dir) LoadID(data wal.Dir) (id uint64, repaired bool, err error) {
 		return id, writeState(dir, IDFile, encodeID(id)) == nil, nil // after an error, the check tries again
 	}
 	for id == 0 {
-		id = rand.Uint64()
+		id = rnd.Uint64()
 	}
 	return id, exists, writeState(dir, IDFile, encodeID(id))
 }

@@ -93,7 +93,8 @@ func (h *Host) Attach(c *setup.Config) {
 		c.Streams.Listener, c.Streams.Dial = l, l.DialAsDaemon
 	}
 	c.Rand = rand.New(rand.NewPCG(h.Rand.Uint64(), h.Rand.Uint64()))
-	c.MaxProcs, c.BesideProgram = 0, false // Go's scheduler takes no virtual time
+	// Neither a computation nor Go's scheduler takes virtual time.
+	c.MaxProcs, c.BesideProgram, c.ProcessCPU = 0, false, func() time.Duration { return 0 }
 	c.Open = func(daemon *host.Host) error {
 		h.Locked(func() { p.daemon = daemon })
 		return nil

@@ -16,8 +16,6 @@ import (
 
 const (
 	mostMembers = 5
-	// copyPatience is how long the operator waits for anything that may need a transfer to each member.
-	copyPatience = 3 * Patience
 	// statusPause is the time between two looks at the status.
 	statusPause = 250 * time.Millisecond
 )
@@ -63,14 +61,16 @@ func (s *Scenario) Operate(steps int) {
 	for _, step := range o.steps() {
 		isOmitted[step.name] = s.Rand.IntN(3) == 0
 	}
-	for range steps {
-		time.Sleep(s.UpTo([]time.Duration{time.Second, 5 * time.Second, 25 * time.Second}[s.Rand.IntN(3)]))
+	isStuck := false
+	for i := 0; i < steps && !isStuck; i++ {
 		possible := slices.DeleteFunc(o.steps(), func(x step) bool { return !x.applies || isOmitted[x.name] })
-		if len(possible) > 0 && !o.take(possible[s.Rand.IntN(len(possible))]) {
+		if len(possible) == 0 {
 			break
 		}
+		time.Sleep(s.UpTo([]time.Duration{time.Second, 5 * time.Second, 25 * time.Second}[s.Rand.IntN(3)]))
+		isStuck = !o.take(possible[s.Rand.IntN(len(possible))])
 	}
-	o.conclude()
+	o.conclude(isStuck)
 }
 
 // steps is the table of steps. The manual allows planned changes only while all voters are complete.
@@ -110,9 +110,10 @@ func (o *operator) take(x step) bool {
 }
 
 // conclude ends the writes when all hosts are back, and judges the stores.
-func (o *operator) conclude() {
+func (o *operator) conclude(isStuck bool) {
 	o.Note("the end")
-	serves := o.takeBack()
+	hasHope := !isStuck || len(o.running()) < len(o.members)
+	serves := hasHope && o.takeBack()
 	o.isQuiet.Store(true)
 	time.Sleep(callTime)
 	if !serves {
@@ -174,9 +175,9 @@ func (o *operator) status(avoided *member) daemon.Status {
 	return status
 }
 
-// watch looks at a signal until it holds, and reports whether it does.
+// watch looks at a signal until it holds, and reports whether it does. Its patience allows a transfer to each member.
 func (o *operator) watch(what string, holds func() bool) bool {
-	for begin := time.Now(); time.Since(begin) < copyPatience; time.Sleep(statusPause) {
+	for begin := time.Now(); time.Since(begin) < Patience+mostMembers*o.times.Copy; time.Sleep(statusPause) {
 		o.check()
 		if holds() {
 			return true
