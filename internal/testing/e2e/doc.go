@@ -26,6 +26,7 @@
 //	EVENSONG_E2E_HISTORIES how many histories of replicated data are checked (default 5; on TCP 2)
 //	EVENSONG_E2E_COPY_MB how many megabytes a daemon copies beside writes (default 24). From 200 on, the membership
 //	                     changes only every 2 s, and TestCopyUnderLoad compares its times with the bar
+//	EVENSONG_E2E_STORE_MB how many megabytes the database of TestSQLiteLarge has (default 16)
 //	EVENSONG_E2E_ROLLS   how often all voters restart in turn under that load (default 1)
 //	EVENSONG_E2E_DAEMONS how many daemons a large ring has; at most 32 in the test of an upgrade (default 20)
 //	EVENSONG_E2E_KILLS   how many daemons of a large ring are killed and restarted (default 4)
