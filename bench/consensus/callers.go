@@ -31,18 +31,10 @@ func (p *program) newCaller(ctx context.Context, s store, l load, index int) cal
 	switch l.step {
 	case "put":
 		return func() (int, error) { return batch, s.put(ctx, next(), value) }
-	case "json":
-		return func() (int, error) { return 1, s.(*song).json.Put(ctx, next()[0], value) }
-	case "lock":
-		return func() (int, error) { return 1, s.(*song).underLock(ctx, next()) }
-	case "transact":
-		return func() (int, error) { return 1, s.(transactor).transact(ctx, next()) }
 	case "pair":
 		return func() (int, error) { return 1, s.(transactor).transact(ctx, randomPair(p.keys)) }
 	case "async":
 		return func() (int, error) { return 1, s.(library).putAsync(ctx, next()[0], value) }
-	case "pace":
-		return paced(l.pace, func() error { return s.(library).putAsync(ctx, next()[0], value) })
 	case "do", "batched":
 		own, isEvensong := s.(*song)
 		if isEvensong && l.step == "batched" {
@@ -98,20 +90,6 @@ func checkSize(key string, size int, err error) error {
 	return err
 }
 
-// paced returns a caller that calls send so many times a second.
-func paced(perSecond int, send func() error) caller {
-	begin := time.Now()
-	sent := 0
-	return func() (int, error) {
-		if float64(sent) >= time.Since(begin).Seconds()*float64(perSecond) {
-			time.Sleep(100 * time.Microsecond)
-			return 0, nil
-		}
-		sent++
-		return 1, send()
-	}
-}
-
 // readerPeriod is short enough to keep the lease of a daemon.
 const readerPeriod = 10 * time.Millisecond
 
@@ -121,39 +99,5 @@ func occasionalReader(ctx context.Context, s store, key string) caller {
 		time.Sleep(readerPeriod)
 		size, err := s.get(ctx, key)
 		return 0, checkSize(key, size, err)
-	}
-}
-
-const (
-	slowRead    = 25 * time.Microsecond  // a read that takes longer has probably left the program
-	longestRest = 600 * time.Microsecond // between two sampled reads
-)
-
-// sample reads at random times, and returns the percentage of slow reads after the warm-up. rest waits between reads.
-func (p *program) sample(ctx context.Context, s store, d time.Duration, rest func(time.Duration)) (float64, error) {
-	var all, slow float64
-	for begin := time.Now().Add(warm); all == 0 || time.Since(begin) < d; {
-		rest(rand.N(longestRest))
-		key := p.keys[rand.IntN(len(p.keys))]
-		start := time.Now()
-		size, err := s.get(ctx, key)
-		took := time.Since(start)
-		if err != nil || size != valueBytes {
-			return 0, checkSize(key, size, err)
-		}
-		if start.Before(begin) {
-			continue
-		}
-		all++
-		if took > slowRead {
-			slow++
-		}
-	}
-	return 100 * slow / all, nil
-}
-
-// spin waits without sleeping. A sleep would end together with that of a paced writer.
-func spin(d time.Duration) {
-	for begin := time.Now(); time.Since(begin) < d; {
 	}
 }

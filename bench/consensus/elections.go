@@ -23,9 +23,9 @@ type election struct {
 
 // elections are measured in this order, in one cluster. Each kills one program, so five members survive them.
 var elections = []election{
-	{"the leading program is killed", "default", []string{evensongName, embeddedName, raftName}},
-	{"the same, with a lease of 1 s", "lease", []string{evensongName, embeddedName}},
-	{"the same, with the release on exit", "exit", []string{evensongName}},
+	{"by default", "default", []string{evensongName, embeddedName, raftName}},
+	{"`WithLease`, 1 s", "lease", []string{evensongName, embeddedName}},
+	{"`WithReleaseOnExit`", "exit", []string{evensongName}},
 }
 
 // A candidate is a store whose program can lead the others.
@@ -56,25 +56,30 @@ func (p *program) stand(ctx context.Context, option string) error {
 	})
 }
 
-// electionsOf measures how long a system has no leading program after a kill. A separate daemon survives its program.
-func (b *bench) electionsOf(ctx context.Context, system system, s setting) error {
-	list := slices.DeleteFunc(slices.Clone(elections), func(e election) bool {
-		return !slices.Contains(e.systems, system.name)
-	})
-	if len(list) == 0 {
-		return nil
-	}
-	c, err := b.startCluster(ctx, system, s, nil)
-	defer c.stop()
-	if err != nil {
-		return err
-	}
-	for _, e := range list {
-		wait, err := c.killLeader(ctx, e)
+// compareElections measures how long a system has no leading program after a kill. A separate daemon survives its
+// program.
+func (d *deployments) compareElections(ctx context.Context) error {
+	embedded := system{name: embeddedName, kind: evensongName, program: run.Self()}
+	systems := []system{ownSystem(evensongName), embedded, ownSystem(raftName)}
+	columns := []string{"separate daemon", "embedded", "Raft"}
+	for round, i := range run.Turns(d.rounds, len(systems)) {
+		d.bench.Say("leaders: round %d of %d, %s", round+1, d.rounds, systems[i].name)
+		err := d.withCluster(ctx, systems[i], setting{Members: 5, Disk: true}, nil, func(c *cluster) error {
+			for _, e := range elections {
+				if !slices.Contains(e.systems, c.name) {
+					continue
+				}
+				wait, err := c.killLeader(ctx, e)
+				if err != nil {
+					return fmt.Errorf("%s: %w", e.what, err)
+				}
+				d.sheet.add(single(leaderTable, e.what, columns[i], milliseconds(wait)))
+			}
+			return nil
+		})
 		if err != nil {
-			return fmt.Errorf("%s: %w", e.what, c.explain(err))
+			return err
 		}
-		b.r.add(leaderless, e.what, s, system.name, wait.Seconds()*1000)
 	}
 	return nil
 }

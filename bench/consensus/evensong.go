@@ -15,8 +15,7 @@ type song struct {
 	dial    dialer
 	space   *replicated.Space
 	values  *replicated.Map[string]
-	leased  *song                   // has only a space with WithLatest, and another map
-	json    *replicated.Map[string] // another one, with the default codec
+	leased  *song // has only a space with WithLatest, and another map
 	machine *replicated.Object[*machine, operation, int]
 	batched *song // has only another machine, with batchOptions
 }
@@ -63,9 +62,6 @@ func openEvensong(ctx context.Context, open opener, dial dialer) (store, error) 
 	}
 	usual, err := open(ctx, "json")
 	if err != nil {
-		return nil, err
-	}
-	if s.json, err = replicated.OpenMap[string](ctx, usual, "values"); err != nil {
 		return nil, err
 	}
 	s.machine, err = replicated.OpenMachine(ctx, usual, "machine", newMachine)
@@ -130,23 +126,6 @@ func (s *song) joinGroup(ctx context.Context) error {
 		}
 	}()
 	return c.Join(ctx, "members")
-}
-
-// underLock reads and writes each key while it holds a lock.
-func (s *song) underLock(ctx context.Context, keys []string) error {
-	return s.space.Lock(ctx, "section", func(ctx context.Context, _ replicated.Token) error {
-		for _, k := range keys {
-			v, err := s.values.Get(ctx, k)
-			if err != nil || len(v) != valueBytes {
-				return checkSize(k, len(v), err)
-			}
-			err = s.values.Put(ctx, k, value)
-			if err != nil {
-				return err
-			}
-		}
-		return nil
-	})
 }
 
 // transact reads and writes each key in one transaction.

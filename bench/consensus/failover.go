@@ -16,6 +16,11 @@ import (
 	"evensong/internal/testing/testcluster"
 )
 
+const (
+	shortWait = 20 * time.Millisecond  // a shorter gap between two writes is no pause
+	calmTime  = 500 * time.Millisecond // before a failure
+)
+
 // A failure ends a member for good. Evensong has no leader, so the first member of its ring takes that place.
 type failure struct {
 	column string
@@ -38,7 +43,8 @@ type contender struct {
 }
 
 // compareFailovers measures the pause of writes after each failure, in a new cluster each time.
-func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
+func (d *deployments) compareFailovers(ctx context.Context) error {
+	s := d.in[0]
 	network, err := s.network()
 	defer network.Remove()
 	if err != nil {
@@ -49,7 +55,7 @@ func (d *deployments) compareFailovers(ctx context.Context, s setting) error {
 		{"Evensong, lease reads", d.evensong, []string{"read"}},
 		{"Evensong, lease reads and groups", d.evensong, []string{"read", "join"}},
 		{"etcd, default timeouts", d.etcd, nil},
-		{"Raft, default timeouts", raftSystem(raftName), nil},
+		{"Raft, default timeouts", ownSystem(raftName), nil},
 	}
 	tuned, err := d.tuneRaft(ctx, s, network)
 	failed := []error{err} // the other cells still count

@@ -82,17 +82,3 @@ func (c *cluster) syncFigures(table, row, column string) []entry {
 	e.ShowsMax = true
 	return []entry{e}
 }
-
-// addSync adds the longest sync of a cluster's last measurement, if it is known.
-func (r *result) addSync(what string, in setting, c *cluster) {
-	if c.longestSync > 0 {
-		r.add(longestSyncs(in), what, in, c.name, milliseconds(c.longestSync))
-	}
-}
-
-func longestSyncs(in setting) string {
-	if in.Faults {
-		return faultSyncs
-	}
-	return loadSyncs
-}

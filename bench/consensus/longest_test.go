@@ -6,8 +6,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"evensong/bench/run"
 )
 
 func TestLongestSync(t *testing.T) {
@@ -28,16 +26,12 @@ func TestLongestSync(t *testing.T) {
 
 // TestTablesShowTheLongestSync: a median of the rounds would hide the outlier that the figure must explain.
 func TestTablesShowTheLongestSync(t *testing.T) {
-	in, own := setting{Members: 3, Disk: true}, system{name: evensongName, kind: evensongName}
-	r, s := &result{o: &options{in: []setting{in}, systems: []system{own}, rows: []string{"put"}}}, &sheet{}
+	s := &sheet{}
 	for _, ms := range []time.Duration{2, 150, 0, 3} {
-		c := &cluster{system: own, longestSync: ms * time.Millisecond}
-		r.addSync(loadNamed("put").what, in, c)
+		c := &cluster{longestSync: ms * time.Millisecond}
 		s.add(c.syncFigures(syncTable(throughputTable), "row", "column")...)
 	}
-	for _, tables := range []run.Result{r, s} {
-		if got := tables.Markdown(); !strings.Contains(got, syncPrefix) || !strings.Contains(got, "150") {
-			t.Errorf("no sync of 150 ms in\n%s", got)
-		}
+	if got := s.Markdown(); !strings.Contains(got, syncPrefix) || !strings.Contains(got, "150") {
+		t.Errorf("no sync of 150 ms in\n%s", got)
 	}
 }

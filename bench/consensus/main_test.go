@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"io"
 	"math"
 	"slices"
 	"strings"
@@ -14,26 +13,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"evensong/bench/run"
 )
-
-func TestFlags(t *testing.T) {
-	o := &options{}
-	if err := new(run.Bench).Parse(o, strings.Fields("-in 3,4-disk,5-2ms,5-faults -rounds 2"), io.Discard); err != nil {
-		t.Fatal(err)
-	}
-	want := []setting{{Members: 3}, {Members: 4, Disk: true}, {Members: 5, Trip: 2 * time.Millisecond}, {Members: 5, Disk: true, Faults: true}}
-	if !slices.Equal(o.in, want) {
-		t.Errorf("%+v, want %+v", o.in, want)
-	}
-	for _, args := range []string{"-in 2", "-in 3,x", "-in 3-disc", "-in 3--1ms", "-rounds 0", "-rows x",
-		"-systems x", "-systems raft=/x", "-systems evensong=x", "-systems evensong=", "-systems etcd=/x"} {
-		if err := new(run.Bench).Parse(&options{}, strings.Fields(args), io.Discard); err == nil {
-			t.Errorf("%s: no error", args)
-		}
-	}
-}
 
 // fake is a store whose calls take a millisecond of virtual time.
 type fake struct {
@@ -68,13 +48,13 @@ func TestProgram(t *testing.T) {
 		f := &fake{values: map[string]string{}}
 		p := newProgram(f, 1)
 		do := func(command string) (string, error) { return p.command(t.Context(), strings.Fields(command)) }
-		if _, err := do("keys get 100"); err != nil {
+		if _, err := do("keys get1 100"); err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range []struct {
 			command string
 			want    float64
-		}{{"run get 4 1s", 4000}, {"run txn 8 1s", 80_000}, {"run peek 1 1s", 1000}} {
+		}{{"run get1 4 1s", 4000}, {"run txn 8 1s", 80_000}, {"run peek 1 1s", 1000}} {
 			answer, err := do(c.command)
 			var n count
 			_ = json.Unmarshal([]byte(answer), &n)
@@ -99,60 +79,22 @@ func TestProgram(t *testing.T) {
 func TestMix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{values: map[string]string{}}
-		l := loadNamed("mix5-85-get")
+		l := loadNamed(quorumMix)
 		p, other := newProgram(f, 1), newProgram(f, 2)
 		err := errors.Join(p.fill(t.Context(), l, l.keys), other.fill(t.Context(), l, l.keys))
 		if err != nil || len(f.values) != mixKeys {
 			t.Fatalf("%d keys, %v", len(f.values), err)
 		}
 		f.puts = 0
-		n, err := p.rate(t.Context(), l, l.each, 350*time.Millisecond)
+		n, err := p.rate(t.Context(), l, 85, 350*time.Millisecond)
 		share := 100 * float64(f.puts) / float64(n.Total)
 		if err != nil || math.Abs(share-5) > 1 { // nine standard deviations
 			t.Errorf("%.1f %% of %d operations are puts, %v", share, n.Total, err)
 		}
 		clear(f.values)
-		_, err = p.rate(t.Context(), l, l.each, time.Millisecond)
+		_, err = p.rate(t.Context(), l, 85, time.Millisecond)
 		if err == nil {
 			t.Error("reads of missing values count")
-		}
-	})
-}
-
-// uneven is a store in which each fourth read is slow.
-type uneven struct {
-	store
-	reads int
-}
-
-func (u *uneven) get(context.Context, string) (int, error) {
-	u.reads++
-	time.Sleep(slowRead)
-	if u.reads%4 == 0 {
-		time.Sleep(time.Microsecond)
-	}
-	return valueBytes, nil
-}
-
-func TestSample(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		u := &uneven{}
-		got, err := newProgram(u, 0).sample(t.Context(), u, time.Second, time.Sleep)
-		if err != nil || math.Abs(got-25) > 0.1 {
-			t.Errorf("%.2f %% are slow, %v; want 25", got, err)
-		}
-	})
-}
-
-func TestPaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		sent := 0
-		step := paced(20_000, func() error { sent++; return nil })
-		for begin := time.Now(); time.Since(begin) <= time.Second; {
-			_, _ = step()
-		}
-		if sent != 20_000 {
-			t.Errorf("%d calls in a second, want 20,000", sent)
 		}
 	})
 }
@@ -160,9 +102,9 @@ func TestPaced(t *testing.T) {
 func TestPlacesOfCallers(t *testing.T) {
 	members := []member{{{Name: "a"}}, {{Name: "b"}}, {{Name: "c"}}}
 	for _, c := range []struct{ kind, row, want string }{
-		{evensongName, "put", "abc"}, {evensongName, "put1", "c"}, {evensongName, "mix5-1-get", "abc"},
-		{forwardName, "put", "abc"}, {forwardName, "put1", "a"}, {forwardName, "mix5-1-get", "abc"},
-		{gatherName, "put", "c"}, {raftName, "put1", "c"}, {raftName, "mix5-1-lease", "c"},
+		{evensongName, "put", "abc"}, {evensongName, "put1", "c"}, {evensongName, quorumMix, "abc"},
+		{forwardName, "put", "abc"}, {forwardName, "put1", "a"}, {forwardName, quorumMix, "abc"},
+		{gatherName, "put", "c"}, {raftName, "put1", "c"}, {raftName, leaseMix, "c"},
 		{etcdName, "renew", "c"}, {etcdName, "renew-all", "abc"}, {portName, "renew-all", "abc"}, {etcdName, "stm", "abc"},
 	} {
 		got := ""
@@ -191,23 +133,6 @@ func TestRaftCopy(t *testing.T) {
 	}
 }
 
-func TestLongestWait(t *testing.T) {
-	for _, c := range []struct {
-		acked []int64
-		want  time.Duration
-		sum   time.Duration
-	}{
-		{[]int64{100, 990, 1300, 5600, 1010, 5590}, 4290, 4970},
-		{[]int64{900, 3000, 5600}, 2600, 4990},
-		{[]int64{900, 1010, 7000}, 4980, 4980}, // updates wait until the end
-		{nil, 4990, 4990},
-	} {
-		if got, sum := waits(c.acked, 1000); got != c.want*time.Millisecond || sum != c.sum*time.Millisecond {
-			t.Errorf("%v: got %v and %v, want %d and %d ms", c.acked, got, sum, c.want, c.sum)
-		}
-	}
-}
-
 // TestGatherer: callers share a pack, but never one whose call has begun.
 func TestGatherer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -223,39 +148,19 @@ func TestGatherer(t *testing.T) {
 	})
 }
 
-func TestReport(t *testing.T) {
-	o := &options{}
-	args := strings.Fields("-in 3,5-faults -systems evensong,raft -rows async")
-	if err := new(run.Bench).Parse(o, args, io.Discard); err != nil {
-		t.Fatal(err)
-	}
-	r := &result{o: o}
-	rates := map[string]float64{"evensong async": 6, "raft async": 1, "raft put": 2, "raft put4096": 3}
-	for i, s := range o.systems {
-		for _, v := range []float64{300, 1, 100} {
-			for _, l := range loads {
-				rate, want := rates[s.name+" "+l.name]
-				if got := o.runs(l, s.kind, o.in[0]); got != want {
-					t.Errorf("%s runs %s: %v", s.name, l.name, got)
-				} else if got {
-					r.add(perSecond, l.what, o.in[0], s.name, v*rate)
-					r.add(busiest, l.what, o.in[0], s.name, v*6/rate)
-				}
-			}
-			r.add(waiting, "the leader dies", o.in[1], s.name, v*float64(i+1))
+// Raft's asynchronous figure is its best way to write, and Evensong's is not.
+func TestBestRival(t *testing.T) {
+	systems := []system{ownSystem(evensongName), ownSystem(raftName), ownSystem(gatherName), ownSystem(forwardName)}
+	found := rates{}
+	for _, s := range systems[:2] {
+		for name, thousands := range map[string]float64{"async": 1, "put": 2, "put4096": 3} {
+			found[[2]string{name, s.name}] = series{thousands: []float64{thousands}}
 		}
 	}
-	got := r.Markdown()
-	for _, want := range []string{
-		"| thousands per second: evensong / raft | 3 members |\n| --- | --- |\n" +
-			"| updates that do not wait | **600** / 300 |\n\n",
-		"| 3: updates that do not wait | 2.00 (2.00 to 2.00) |\n\n| " + busiest,
-		"| updates that do not wait | **100** / 200 |\n",
-		"| 3: updates that do not wait | 2.00 (2.00 to 2.00) |\n\n| " + waiting,
-		"| the leader dies | **100** / 200 |\n",
-	} {
-		if !strings.Contains(got, want) {
-			t.Errorf("no %q in\n%s", want, got)
-		}
+	s := &sheet{}
+	s.addLoopback(found, systems)
+	const want = "| --- |\n| writes | 2 | 2 |\n| asynchronous writes | 1 | 3 |\n"
+	if got := s.Markdown(); !strings.HasSuffix(got, want) {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/internal/testing/testcluster"
 )
 
 // In an overload, the link of one member is full, and its callers have deadlines. A write counts only if its caller
@@ -28,57 +27,44 @@ const (
 
 var overloadCallers = []int{60, 300, 900}
 
-func overloadRow(callers int) load {
-	return load{what: fmt.Sprintf("%d callers with a deadline of %v", callers, callDeadline)}
-}
-
 // goodput has the calls that have ended in each second.
 type goodput struct {
 	Succeeded, Failed float64
 	Refusal           string // the first error that has come before a deadline
 }
 
-// overload measures each system with each number of callers.
-func (b *bench) overload(ctx context.Context, s setting) error {
-	w, err := s.network()
-	defer w.Remove()
+// compareOverloads has a new cluster for each cell, because abandoned calls would still fill the link afterwards.
+func (d *deployments) compareOverloads(ctx context.Context) error {
+	s := setting{Members: 3, Mbit: overloadMbit, ValueBytes: overloadBytes}
+	network, err := s.network()
+	defer network.Remove()
 	if err != nil {
 		return err
 	}
-	for round := range b.o.rounds {
-		for _, callers := range overloadCallers {
-			for i := range b.o.systems {
-				next := b.o.systems[(round+i)%len(b.o.systems)] // each goes first in turn
-				b.Say("%v: round %d, %s, %d callers", s, round+1, next.name, callers)
-				if err := b.overloadOnce(ctx, next, s, w, callers); err != nil {
+	systems := []system{ownSystem(evensongName), ownSystem(portName), d.etcd, ownSystem(raftName)}
+	columns := []string{"Evensong", "through etcd's API", "etcd", "Raft"}
+	for _, callers := range overloadCallers {
+		row := fmt.Sprint(callers, " callers")
+		for round, i := range run.Turns(d.rounds, len(systems)) {
+			d.bench.Say("overload: %s, round %d of %d, %s", row, round+1, d.rounds, systems[i].name)
+			err := d.withCluster(ctx, systems[i], s, network, func(c *cluster) error {
+				command := fmt.Sprint("overload ", callers, " ", 4*d.load)
+				reports, err := run.Reports[goodput](ctx, programs(c.members[c.first:][:1]), command)
+				if err != nil {
 					return err
 				}
+				g := reports[0]
+				d.sheet.add(entry{Table: overloadTable, Row: row, Column: columns[i],
+					Values: []float64{g.Succeeded}, Beside: []float64{g.Failed}})
+				if g.Refusal != "" {
+					d.bench.Note("%s, %s: %s", c.name, row, g.Refusal)
+				}
+				return nil
+			})
+			if err != nil {
+				return err
 			}
 		}
-	}
-	return nil
-}
-
-// overloadOnce has a new cluster, because abandoned calls would still fill the link in the next measurement.
-func (b *bench) overloadOnce(ctx context.Context, of system, s setting, w *testcluster.Network, callers int) error {
-	c, err := b.startCluster(ctx, of, s, w)
-	defer c.stop()
-	if err != nil {
-		return err
-	}
-	if err := c.findLeader(ctx); err != nil {
-		return c.explain(err)
-	}
-	command := fmt.Sprint("overload ", callers, " ", b.o.load)
-	reports, err := run.Reports[goodput](ctx, programs(c.members[c.first:][:1]), command)
-	if err != nil {
-		return c.explain(err)
-	}
-	g, what := reports[0], overloadRow(callers).what
-	b.r.add(inTime, what, s, c.name, g.Succeeded)
-	b.r.add(notInTime, what, s, c.name, g.Failed)
-	if g.Refusal != "" {
-		b.Note("%s, %s: %s", c.name, what, g.Refusal)
 	}
 	return nil
 }

@@ -76,7 +76,6 @@ const (
 //	open ROW CALLERS       prepares a load of etcd's clients: see scenes
 //	run ROW CALLERS TIME   counts the operations of a load
 //	overload CALLERS TIME  counts the puts that meet their deadline
-//	sample ROW TIME        the percentage of slow reads
 //	close                  ends the streams and leases of a scene
 //	compact                lets Raft take a snapshot
 //	stand OPTION           takes part in an election: see elections
@@ -185,8 +184,6 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 		return p.rate(ctx, loadNamed(args[0]), number(1), duration(2))
 	case "overload":
 		return p.overload(ctx, number(0), duration(1)), nil
-	case "sample":
-		return p.sample(ctx, p.storeFor(loadNamed(args[0]), 1), duration(1), spin)
 	case "close":
 		err = p.scene.close()
 		p.scene = nil
@@ -272,14 +269,6 @@ func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (cou
 	for i := range n {
 		callers = append(callers, p.newCaller(ctx, s, l, i))
 	}
-	if l.hasReader {
-		callers = append(callers, occasionalReader(ctx, s, p.keys[0]))
-	}
-	if l.step == "lock" && len(callers) > 0 { // new data grants its first lock only after a lease
-		if _, err := callers[0](); err != nil {
-			return count{}, err
-		}
-	}
 	var ended atomic.Bool
 	counters := make([]counter, len(callers))
 	done := func() (sum int64) {
@@ -309,7 +298,7 @@ func (p *program) rate(ctx context.Context, l load, n int, d time.Duration) (cou
 	for range callers {
 		errs = append(errs, <-failed)
 	}
-	if l.step == "async" || l.step == "pace" {
+	if l.step == "async" {
 		errs = append(errs, s.(library).flush(ctx))
 	}
 	return count{rate, done()}, cmp.Or(errs...)

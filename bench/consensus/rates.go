@@ -5,40 +5,52 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"evensong/bench/run"
-	"evensong/internal/testing/testcluster"
 )
 
-// rates compares the systems under load.
-func (b *bench) rates(ctx context.Context, s setting) error {
-	w, err := s.network()
-	defer w.Remove()
-	if err != nil {
-		return err
-	}
-	// Many keys get new clusters, because a large heap changes the cost of the other rows.
-	for _, keys := range []int{mixKeys, 0, manyKeys} {
-		err := b.rounds(ctx, s, w, keys)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+// A series has the figures of one load on one system, round by round.
+type series struct {
+	thousands    []float64 // of operations a second
+	serverMicros []float64 // CPU time of the called servers for an operation; nil if the members are embedded
 }
 
-// rounds runs the loads with so many keys. All clusters run beside each other, one of them with a load.
-func (b *bench) rounds(ctx context.Context, s setting, w *testcluster.Network, keys int) error {
-	runs := func(l load, kind string) bool { return l.keys == keys && b.o.runs(l, kind, s) }
-	var clusters []*cluster
-	for _, system := range b.o.systems {
-		if !slices.ContainsFunc(loads, func(l load) bool { return runs(l, system.kind) }) {
+// rates has the series by the names of load and system.
+type rates map[[2]string]series
+
+func (r rates) of(l load, s system) series { return r[[2]string{l.name, s.name}] }
+
+// measureRates runs each load on the systems that support it.
+func (d *deployments) measureRates(ctx context.Context, s setting, systems []system, loads []load) (rates, error) {
+	found := rates{}
+	// Many keys get new clusters, because a large heap changes the cost of the other rows.
+	for _, keys := range []int{mixKeys, 0} {
+		some := slices.DeleteFunc(slices.Clone(loads), func(l load) bool { return l.keys != keys })
+		if len(some) == 0 {
 			continue
 		}
-		b.Say("%v: starting %s", s, system.name)
-		c, err := b.startCluster(ctx, system, s, w)
+		var last rates
+		err := d.retry(ctx, func() error {
+			last = rates{}
+			return d.measureRounds(ctx, s, systems, some, last)
+		})
+		maps.Copy(found, last)
+		if err != nil {
+			return found, err
+		}
+	}
+	return found, nil
+}
+
+// measureRounds starts clusters that run beside each other, one of them with a load.
+func (d *deployments) measureRounds(ctx context.Context, s setting, systems []system, loads []load, found rates) error {
+	var clusters []*cluster
+	for _, system := range systems {
+		d.bench.Say("%s: starting %s", s.title(), system.name)
+		c, err := d.bench.startCluster(ctx, system, s, nil)
 		defer c.stop()
 		if err != nil {
 			return err
@@ -49,21 +61,15 @@ func (b *bench) rounds(ctx context.Context, s setting, w *testcluster.Network, k
 		if err := c.findLeader(ctx); err != nil {
 			return c.explain(err)
 		}
-		if c.hasDaemons() && c.kind != evensongName {
-			b.Note("%s: clients call the daemon %s", c.name, c.Daemons[c.first].Name) // to find its profile
-		}
 	}
-	for round := 0; round < b.o.rounds && clusters != nil; round++ {
-		b.Say("%v: round %d of %d", s, round+1, b.o.rounds)
+	for round := range d.rounds {
+		d.bench.Say("%s: round %d of %d", s.title(), round+1, d.rounds)
 		for _, l := range loads {
 			for i := range clusters {
 				c := clusters[(round+i)%len(clusters)] // each goes first in turn
-				if !runs(l, c.kind) {
-					continue
-				}
-				err := b.measure(ctx, c, l, s)
+				err := d.measureOnce(ctx, c, l, found)
 				if err != nil {
-					return fmt.Errorf("%s: %w", l.what, c.explain(err))
+					return fmt.Errorf("%s: %w", l.name, c.explain(err))
 				}
 			}
 		}
@@ -89,50 +95,31 @@ func compactLogs(ctx context.Context, clusters []*cluster) error {
 	return nil
 }
 
-// measure adds one value to the series of a load.
-func (b *bench) measure(ctx context.Context, c *cluster, l load, s setting) error {
-	var last *result
-	err := b.undisturbed(l.what+", "+c.name, func() error {
-		last = &result{}
+// measureOnce adds one round to the series of a load.
+func (d *deployments) measureOnce(ctx context.Context, c *cluster, l load, found rates) error {
+	if !l.runsOn(c.system) {
+		return nil
+	}
+	var sum count
+	var serverTime time.Duration
+	err := d.bench.undisturbed(l.name+", "+c.name, func() error {
 		err := c.findLeader(ctx) // it can change on a busy machine
-		if err != nil {
-			return err
+		if err == nil {
+			sum, serverTime, err = c.rate(ctx, l, d.load/2)
 		}
-		if l.isSampled {
-			return b.slowReads(ctx, c, l, s, last)
-		}
-		return b.rate(ctx, c, l, s, last)
-	})
-	for _, one := range last.Series {
-		b.r.add(one.Unit, one.What, one.In, one.System, one.Values[0])
-	}
-	return err
-}
-
-// slowReads measures the share of slow reads in one program, while a program at another daemon writes.
-func (b *bench) slowReads(ctx context.Context, c *cluster, l load, s setting, r *result) error {
-	pair := programs(c.members[:2])
-	reader, writer := pair[0], pair[1]
-	_, err := run.Ask(ctx, pair, fmt.Sprint("keys ", l.name, " ", hotKeys))
-	if err != nil {
-		return err
-	}
-	err = writer.Tell(fmt.Sprintf("run %s %d %v", l.name, l.callers, b.o.load))
-	if err != nil {
-		return err
-	}
-	var shares []float64
-	err = c.timeSyncs(warm, func() (err error) {
-		shares, err = run.Reports[float64](ctx, []*run.Child{reader}, fmt.Sprint("sample ", l.name, " ", b.o.load))
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	r.add(slowShare, l.what, s, c.name, shares[0])
-	r.addSync(l.what, s, c)
-	_, err = writer.Ask(ctx, "")
-	return err
+	s := found.of(l, c.system)
+	s.thousands = append(s.thousands, sum.Rate/1000)
+	if serverTime > 0 {
+		s.serverMicros = append(s.serverMicros, serverTime.Seconds()*1e6/float64(max(1, sum.Total)))
+	}
+	found[[2]string{l.name, c.name}] = s
+	d.sheet.add(c.syncFigures(syncTable("calls on loopback"), l.title, c.name)...)
+	return nil
 }
 
 // calling returns the members whose programs have the callers of a load.
@@ -148,19 +135,19 @@ func (c *cluster) calling(l load) []member {
 	return c.members[c.first:][:1]
 }
 
-// rate measures the rate of a load, and its processor time.
-func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting, r *result) error {
+// rate returns the operations of a load, and the CPU time of the called servers.
+func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum count, serverTime time.Duration, err error) {
 	members := c.calling(l)
 	keys := max(hotKeys, l.keys/len(members))
 	if l.sharesKeys() {
 		keys = max(hotKeys, l.keys)
 	}
-	_, err := run.Ask(ctx, programs(members), fmt.Sprint("keys ", l.name, " ", keys))
+	_, err = run.Ask(ctx, programs(members), fmt.Sprint("keys ", l.name, " ", keys))
 	if err != nil {
-		return err
+		return sum, 0, err
 	}
 	hasScene := scenes[l.step] != nil
-	callers := func(i int) int { return max(1, (l.callers+l.each*s.Members+i)/len(members)) }
+	callers := func(i int) int { return max(1, (l.callers+i)/len(members)) }
 	var servers member // of the calling programs
 	for i, m := range members {
 		servers = append(servers, m[1:]...)
@@ -169,15 +156,14 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting, r *resu
 		}
 		_, err := m.program().Ask(ctx, fmt.Sprint("open ", l.name, " ", callers(i)))
 		if err != nil {
-			return err
+			return sum, 0, err
 		}
 	}
-	before := c.times()
 	serverBefore := servers.time()
 	for i, m := range members {
-		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers(i), b.o.load))
+		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers(i), d))
 		if err != nil {
-			return err
+			return sum, 0, err
 		}
 	}
 	var counts []count
@@ -186,28 +172,14 @@ func (b *bench) rate(ctx context.Context, c *cluster, l load, s setting, r *resu
 		return err
 	})
 	if err != nil {
-		return err
+		return sum, 0, err
 	}
-	serverTime := servers.time() - serverBefore
-	var all, most time.Duration
-	for i, after := range c.times() {
-		all, most = all+after-before[i], max(most, after-before[i])
-	}
-	var sum count
+	serverTime = servers.time() - serverBefore
 	for _, n := range counts {
 		sum.Rate, sum.Total = sum.Rate+n.Rate, sum.Total+n.Total
-	}
-	r.add(perSecond, l.what, s, c.name, sum.Rate/1000)
-	r.addSync(l.what, s, c)
-	if slices.Contains(grpcKinds, c.kind) {
-		r.add(called, l.what, s, c.name, serverTime.Seconds()*1e6/float64(sum.Total))
-	}
-	if l.callers != 1 || hasScene {
-		r.add(busiest, l.what, s, c.name, most.Seconds()*1e6/float64(sum.Total))
-		r.add(processor, l.what, s, c.name, all.Seconds()*1e6/float64(sum.Total))
 	}
 	if hasScene {
 		_, err = run.Ask(ctx, programs(members), "close")
 	}
-	return err
+	return sum, serverTime, err
 }

@@ -20,6 +20,13 @@ const (
 	usualLatencyTable = "latency in ms, p50 / p99"
 	failoverTable     = "pause in ms"
 	loopbackTable     = "thousands a second on loopback"
+	etcdTable         = "call of etcd's client"
+	serverTable       = "µs of CPU time at the called servers"
+	transactionTable  = "throughput, as a multiple of etcd's"
+	overloadTable     = "successful / failed writes a second"
+	leaderTable       = "ms without an application leader"
+	restartTable      = "ms for an update during restarts"
+	memoryTable       = "peaks in MiB"
 )
 
 func latencyTable(kind, mode string) string { return kind + " in " + mode + " mode, ms" }
@@ -29,6 +36,8 @@ type entry struct {
 	Table, Row, Column string
 	Values             []float64 // the cell shows their median
 	Tail               []float64 `json:",omitempty"` // and after a slash, the 99th percentile of these
+	Beside             []float64 `json:",omitempty"` // or after a slash, the median of these
+	ShowsRange         bool      `json:",omitempty"` // the cell also shows the lowest and the highest value
 	ShowsMax           bool      `json:",omitempty"` // the cell shows the highest value instead of the median
 }
 
@@ -41,6 +50,12 @@ func (e entry) String() string {
 		return rounded(slices.Max(e.Values))
 	}
 	text := rounded(run.Median(e.Values))
+	if e.ShowsRange {
+		text += " (" + rounded(slices.Min(e.Values)) + " to " + rounded(slices.Max(e.Values)) + ")"
+	}
+	if e.Beside != nil {
+		text += " / " + rounded(run.Median(e.Beside))
+	}
 	if e.Tail != nil {
 		sorted := slices.Sorted(slices.Values(e.Tail))
 		text += " / " + rounded(sorted[(len(sorted)*99+99)/100-1])
@@ -82,6 +97,14 @@ func (s *sheet) add(entries ...entry) {
 		}
 		old.Values = slices.Concat(old.Values, e.Values)
 		old.Tail = slices.Concat(old.Tail, e.Tail)
+		old.Beside = slices.Concat(old.Beside, e.Beside)
+	}
+}
+
+// addValues adds the values of a cell, if there are any.
+func (s *sheet) addValues(table, row, column string, values []float64) {
+	if len(values) > 0 {
+		s.add(entry{Table: table, Row: row, Column: column, Values: values})
 	}
 }
 
@@ -108,7 +131,7 @@ func (s *sheet) table(name string) run.Table {
 				cells[i] = e.String()
 			}
 		}
-		t = addRow(t, row, cells)
+		t = append(t, append([]string{row}, cells...))
 	}
 	return t
 }

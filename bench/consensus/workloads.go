@@ -196,7 +196,7 @@ func (d *deployments) systemsOf(name string) (string, []system) {
 	case evensongName:
 		return "Evensong", []system{d.evensong}
 	case raftName:
-		return "Raft", []system{raftSystem(forwardName), raftSystem(pipelineName)}
+		return "Raft", []system{ownSystem(forwardName), ownSystem(pipelineName)}
 	case etcdName:
 		return etcdName, []system{d.etcd}
 	case embeddedName, machineName, keyedName:
@@ -220,15 +220,15 @@ func fillClusters(ctx context.Context, clusters []*cluster, keys int, hasLeases 
 	errs := make([]error, len(clusters))
 	var all sync.WaitGroup
 	for i, c := range clusters {
-		fill := func(way string) error {
-			_, err := run.Ask(ctx, programs(c.members), fmt.Sprint("keys ", mixes[0].name(way), " ", keys))
+		fill := func(mix string) error {
+			_, err := run.Ask(ctx, programs(c.members), fmt.Sprint("keys ", mix, " ", keys))
 			return err
 		}
 		all.Go(func() {
 			// The pause lets the followers learn of the leader.
-			err := cmp.Or(c.findLeader(ctx), run.Pause(ctx, calmTime), fill(byMajority))
+			err := cmp.Or(c.findLeader(ctx), run.Pause(ctx, calmTime), fill(quorumMix))
 			if err == nil && hasLeases && c.kind == evensongName { // its lease reads have a map of their own
-				err = fill(byLease)
+				err = fill(leaseMix)
 			}
 			errs[i] = c.explain(err)
 		})

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	engine "evensong/internal/cli/bench"
 )
 
 // bench is one run of this program.
@@ -24,9 +23,6 @@ type bench struct {
 
 	bests map[[2]int]system // of the sweeps, by nodes and bytes
 }
-
-// members is the number of members on n nodes.
-func (b *bench) members(n int) int { return max(n, b.o.members) }
 
 // sample has the figures of one run of one system. Times are in microseconds. Zero means not measured.
 type sample struct {
@@ -59,18 +55,9 @@ var figures = map[string][]struct {
 		{"idle, all daemons, % of a core", func(s sample) float64 { return s.core }},
 		{"idle, largest daemon, MiB", func(s sample) float64 { return s.memory }},
 	},
-	most: {
-		{"highest rate within -p99", func(s sample) float64 { return s.rate }},
-		{"... its CPU µs per delivery", func(s sample) float64 { return s.cpu }},
-	},
 	ping: {
 		{"one in flight, p50 µs", func(s sample) float64 { return s.p50 }},
 		{"one in flight, p99 µs", func(s sample) float64 { return s.p99 }},
-	},
-	low: {
-		{"low rate, p50 µs", func(s sample) float64 { return s.p50 }},
-		{"low rate, p99 µs", func(s sample) float64 { return s.p99 }},
-		{"low rate, CPU µs per delivery", func(s sample) float64 { return s.cpu }},
 	},
 	half: {
 		{"half of the second's rate, p50 µs", func(s sample) float64 { return s.p50 }},
@@ -91,11 +78,7 @@ const primeTime = time.Second
 
 // compare measures two systems on n nodes.
 func (b *bench) compare(ctx context.Context, what, against system, n int) error {
-	switch against.name {
-	case corosync:
-	case evensongBest:
-		return b.rival(ctx, what, against, n)
-	default:
+	if against.name != corosync {
 		return b.compareSizes(ctx, what, against, n, b.o.bytes)
 	}
 	if err := b.sweep(ctx, n); err != nil {
@@ -204,10 +187,7 @@ func (d *duel) compare(ctx context.Context, bytes int) error {
 	var full []float64 // rates of the second system under load
 	for _, way := range b.o.measures {
 		var rates [2]float64 // of each member of a side, for sending by schedule
-		switch way {
-		case low:
-			rates = [2]float64{b.o.low, b.o.low}
-		case half:
+		if way == half {
 			if full == nil {
 				s, err := b.once(d, ctx, 1, load, bytes, 0)
 				if err != nil {
@@ -216,10 +196,7 @@ func (d *duel) compare(ctx context.Context, bytes int) error {
 				full = []float64{s.rate}
 			}
 			for side := range rates {
-				rates[side] = run.Median(full) / 2
-				if !b.o.one {
-					rates[side] /= float64(b.members(d.nodes[side]))
-				}
+				rates[side] = run.Median(full) / 2 / float64(d.nodes[side])
 			}
 		}
 		rows := make([]row, len(figures[way]))
@@ -228,13 +205,7 @@ func (d *duel) compare(ctx context.Context, bytes int) error {
 		}
 		for i, side := range run.Turns(b.o.pairs, 2) {
 			b.Say("%v, %d bytes, %s, pair %d of %d", d, bytes, way, i+1, b.o.pairs)
-			var s sample
-			var err error
-			if way == most {
-				s, err = d.search(ctx, side, bytes)
-			} else {
-				s, err = b.once(d, ctx, side, way, bytes, rates[side])
-			}
+			s, err := b.once(d, ctx, side, way, bytes, rates[side])
 			if err != nil {
 				if ctx.Err() != nil { // the pairs before this one are complete
 					b.keep(rows, i)
@@ -255,31 +226,6 @@ func (d *duel) compare(ctx context.Context, bytes int) error {
 		b.keep(rows, b.o.pairs)
 	}
 	return nil
-}
-
-// search finds the highest rate whose p99 stays within -p99, below that under load.
-func (d *duel) search(ctx context.Context, side, bytes int) (best sample, err error) {
-	b := d.b
-	full, err := b.once(d, ctx, side, load, bytes, 0)
-	if err != nil {
-		return best, err
-	}
-	senders := float64(b.members(d.nodes[side]))
-	if b.o.one {
-		senders = 1
-	}
-	_, err = engine.Search(full.rate, func(rate float64) (bool, error) {
-		s, err := b.once(d, ctx, side, most, bytes, rate/senders)
-		within := err == nil && s.p99 <= float64(b.o.p99.Microseconds()) && s.rate >= 0.95*rate
-		if within {
-			best = s
-		}
-		return within, err
-	})
-	if err == nil && best.rate == 0 {
-		b.Note("%s, %d bytes: no rate kept the 99th percentile within %v", d.systems[side].text, bytes, b.o.p99)
-	}
-	return best, err
 }
 
 // keep adds the figures of complete pairs to the result.
@@ -338,16 +284,14 @@ func (d *duel) once(ctx context.Context, side int, way string, bytes int, rate f
 
 // run measures a cluster once.
 func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes int, rate float64, length time.Duration) (s sample, err error) {
-	senders, alone := c.members, "together"
-	if b.o.one || way == ping {
-		senders, alone = senders[:1], "alone"
-	}
+	senders := c.members
 	order := fmt.Sprintf("pace %s %d %f", service, bytes, rate)
 	switch way {
 	case load:
-		order = fmt.Sprintf("send %s %d %d %d %s", service, bytes, b.o.window, b.o.lead, alone)
+		order = fmt.Sprintf("send %s %d %d %d together", service, bytes, window, lead)
 	case ping:
-		order = fmt.Sprintf("send %s %d 1 %d alone", service, bytes, b.o.lead)
+		senders = senders[:1]
+		order = fmt.Sprintf("send %s %d 1 %d alone", service, bytes, lead)
 	case idle:
 		senders = nil
 	}

@@ -60,20 +60,37 @@ type swept struct {
 	Rate         float64
 }
 
+// A figure has the runs of a measurement of Evensong alone.
+type figure struct {
+	What   string
+	Values []float64
+}
+
 type result struct {
 	run.Origin
-	Rows  []row
-	Sweep []swept `json:",omitempty"`
-	// Tried has the short runs of the sweep of Evensong, the best of each size first. Verdicts answer the question.
-	Tried, Verdicts []row    `json:",omitempty"`
-	Failed          []string `json:",omitempty"` // comparisons that failed
-	Interrupted     bool     `json:",omitempty"` // some comparisons are missing
+	Rows        []row
+	Sweep       []swept  `json:",omitempty"`
+	Verdicts    []row    `json:",omitempty"` // of -scale
+	Figures     []figure `json:",omitempty"`
+	Failed      []string `json:",omitempty"` // measurements that failed
+	Problems    []string `json:",omitempty"` // faults of Evensong that a complete measurement has shown
+	Interrupted bool     `json:",omitempty"` // some measurements are missing
+}
+
+// add adds a run to a figure.
+func (r *result) add(what string, value float64) {
+	i := slices.IndexFunc(r.Figures, func(f figure) bool { return f.What == what })
+	if i < 0 {
+		i = len(r.Figures)
+		r.Figures = append(r.Figures, figure{What: what})
+	}
+	r.Figures[i].Values = append(r.Figures[i].Values, value)
 }
 
 const interrupted = "interrupted: the other comparisons are missing"
 
 // empty reports whether nothing was measured.
-func (r *result) empty() bool { return len(r.Rows)+len(r.Sweep)+len(r.Tried) == 0 }
+func (r *result) empty() bool { return len(r.Rows)+len(r.Sweep)+len(r.Figures) == 0 }
 
 var titles = []string{"nodes", "bytes", "first", "second", "figure", "first", "second", "ratio", "least to most (of)"}
 
@@ -93,13 +110,19 @@ func (r *result) tables() []run.Table {
 	for i := range r.Sweep {
 		sweep = append(sweep, r.Sweep[i].cells())
 	}
+	var figures run.Table
+	for _, f := range r.Figures {
+		least, most := run.Number(slices.Min(f.Values)), run.Number(slices.Max(f.Values))
+		spread := fmt.Sprintf("%s to %s (%d)", least, most, len(f.Values))
+		figures = append(figures, []string{f.What, run.Number(run.Median(f.Values)), spread})
+	}
 	verdicts := slices.Clone(titles)
 	verdicts[4] = "verdict"
 	var tables []run.Table
 	for _, t := range []struct {
 		titles []string
 		rows   run.Table
-	}{{titles, rows(r.Rows)}, {sweepTitles, sweep}, {triedTitles, rows(r.Tried)}, {verdicts, rows(r.Verdicts)}} {
+	}{{titles, rows(r.Rows)}, {sweepTitles, sweep}, {verdicts, rows(r.Verdicts)}, {figureTitles, figures}} {
 		if len(t.rows) > 0 {
 			tables = append(tables, append(run.Table{t.titles}, t.rows...))
 		}
@@ -108,8 +131,8 @@ func (r *result) tables() []run.Table {
 }
 
 var (
-	sweepTitles = []string{"nodes", "bytes", "sweep", "messages/s per receiver"}
-	triedTitles = []string{"nodes", "bytes", "sweep", "second", "figure", "first", "second", "ratio", "least to most (of)"}
+	sweepTitles  = []string{"nodes", "bytes", "sweep", "messages/s per receiver"}
+	figureTitles = []string{"figure", "median", "least to most (of)"}
 )
 
 func (s *swept) cells() []string {

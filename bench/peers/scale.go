@@ -15,7 +15,7 @@ func (b *bench) scale(ctx context.Context, what system, many, few int) error {
 	err := b.duel(ctx, d, b.o.bytes)
 	for _, r := range b.r.Rows[from:] {
 		if r.Figure == rateFigure {
-			b.r.Verdicts = append(b.r.Verdicts, deliveries(r, b.members(many), b.members(few)))
+			b.r.Verdicts = append(b.r.Verdicts, deliveries(r, many, few))
 		}
 	}
 	return err

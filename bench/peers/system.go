@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"evensong/bench/run"
-	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
 )
 
@@ -27,15 +26,13 @@ type system struct {
 	service string   // what its members send with
 	unicast bool     // evensong: one copy for each daemon in place of multicast
 	loss    string   // evensong: share of the datagrams that each daemon drops
-	client  string   // evensong: the library of members in C; empty: members in Go
 	binary  string   // evensong: another program instead of -binary
 	options []string // evensong: further flags of "evensong serve"; corosync: settings of totem or system, NAME=VALUE
 }
 
 const (
 	evensong     = "evensong"
-	evensongBest = "evensong-best" // the best of a sweep over windows and packet sizes
-	corosync     = "corosync"      // the best of a sweep
+	corosync     = "corosync" // the best of a sweep
 	rawMulticast = "raw-multicast"
 	rawSegment   = "raw-segment" // multicast with segmentation offload, as daemons use it; at most 1,472 bytes
 )
@@ -44,7 +41,7 @@ var transports = []string{"knet", "udp", "udpu"}
 
 // names returns all systems.
 func names() []string {
-	all := []string{evensong, evensongBest, corosync}
+	all := []string{evensong, corosync}
 	for _, t := range transports {
 		all = append(all, corosync+"-"+t)
 	}
@@ -60,7 +57,7 @@ func parseSystem(text string) (system, error) {
 	for _, w := range words[1:] {
 		var err error
 		switch {
-		case s.name == evensong || s.name == evensongBest:
+		case s.name == evensong:
 			err = s.option(w)
 		case strings.HasPrefix(s.name, corosync+"-") && strings.Contains(w, "="):
 			s.options = append(s.options, w)
@@ -74,9 +71,6 @@ func parseSystem(text string) (system, error) {
 			return s, fmt.Errorf("%s: %w", text, err)
 		}
 	}
-	if s.client != "" && s.service != "agreed" {
-		return s, fmt.Errorf("%s: members in C send agreed messages only", text)
-	}
 	return s, nil
 }
 
@@ -86,8 +80,6 @@ var errNoOption = errors.New("unknown option")
 func (s *system) option(w string) error {
 	key, value, _ := strings.Cut(w, "=")
 	switch {
-	case s.name == evensongBest && setsSwept([]string{w}) != "":
-		return fmt.Errorf("the sweep chooses %s; leave it out, or compare with %s+%s", key, evensong, w)
 	case run.Services[w] != 0:
 		s.service = w
 	case w == "unicast":
@@ -96,10 +88,6 @@ func (s *system) option(w string) error {
 		s.loss = value
 		if v, err := strconv.ParseFloat(value, 64); err != nil || !(v >= 0 && v < 1) {
 			return fmt.Errorf("%s: want a share, at least 0 and below 1", w)
-		}
-	case key == "client":
-		if s.client = value; value != "c" && value != "baseline" {
-			return fmt.Errorf("%s: want c or baseline", w)
 		}
 	case key == "binary":
 		s.binary = value
@@ -221,36 +209,17 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 	if err := os.WriteFile(file, []byte(conf+"}\n"), 0o644); err != nil {
 		return err
 	}
-	inC := ""
-	var ports []uint16
-	if s.client != "" {
-		if inC, err = b.compileClient(ctx, s.client); err != nil {
-			return err
-		}
-		if ports, err = setup.FreePorts(n); err != nil {
-			return err
-		}
-	}
-	socket := func(i int) string {
-		if s.client != "" {
-			return fmt.Sprint("/tmp/", ports[i]) // SP_connect finds it by the port
-		}
-		return filepath.Join(c.dir, fmt.Sprintf("%d.s", i+1))
-	}
+	socket := func(i int) string { return filepath.Join(c.dir, fmt.Sprintf("%d.s", i+1)) }
 	for i := range n {
 		args := []string{cmp.Or(s.binary, program), "serve", "-n", fmt.Sprint("d", i+1), "-c", file, "--unix-socket", socket(i),
 			"--bind", address(i), "--admin-socket", "none", "--log-level", "warn"}
-		args = append(append(args, strings.Fields(b.o.serve)...), s.options...)
+		args = append(args, s.options...)
 		if err := b.daemon(c, i, []string{"EVENSONG_LOSS=" + s.loss}, args...); err != nil {
 			return err
 		}
 	}
-	for i := range b.members(n) {
-		args := []string{run.Self(), "member", "unix:" + socket(i%n)}
-		if s.client != "" {
-			args = []string{inC, fmt.Sprint(ports[i%n])}
-		}
-		if err := b.member(c, append(args, fmt.Sprint(i), fmt.Sprint(b.members(n)))...); err != nil {
+	for i := range n {
+		if err := b.member(c, run.Self(), "member", "unix:"+socket(i), fmt.Sprint(i), fmt.Sprint(n)); err != nil {
 			return err
 		}
 	}
@@ -258,7 +227,7 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 }
 
 func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) error {
-	member, err := b.compile(ctx, "cpg", "cpg", "-lcpg")
+	member, err := b.compile(ctx, "cpg", "-lcpg")
 	if err != nil {
 		return err
 	}
@@ -273,8 +242,7 @@ func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) 
 			return err
 		}
 	}
-	for i := range b.members(n) {
-		d := c.daemons[i%n]
+	for i, d := range c.daemons {
 		for try := 0; ; try++ { // until the process is corosync itself, with the mounts that the member shares
 			name, _ := os.ReadFile(fmt.Sprintf("/proc/%d/comm", d.PID()))
 			if strings.TrimSpace(string(name)) == "corosync" {
@@ -287,7 +255,8 @@ func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) 
 				return err
 			}
 		}
-		if err := b.member(c, "nsenter", "-t", fmt.Sprint(d.PID()), "-m", "-n", member, fmt.Sprint(i), fmt.Sprint(b.members(n))); err != nil {
+		err := b.member(c, "nsenter", "-t", fmt.Sprint(d.PID()), "-m", "-n", member, fmt.Sprint(i), fmt.Sprint(n))
+		if err != nil {
 			return err
 		}
 	}
@@ -324,7 +293,7 @@ func corosyncConf(s system, i, n int) string {
 }
 
 func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error {
-	member, err := b.compile(ctx, "raw", "raw")
+	member, err := b.compile(ctx, "raw")
 	if err != nil {
 		return err
 	}
@@ -342,26 +311,9 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 //go:embed c/*.c c/*.h
 var sources embed.FS
 
-// compileClient makes a member that is a client in C, with our library or with c/baseline.c.
-func (b *bench) compileClient(ctx context.Context, library string) (string, error) {
-	top, err := testcluster.Checkout()
-	if err != nil {
-		return "", err
-	}
-	in := filepath.Join(top, "clients", "c")
-	file := filepath.Join(b.Dir, "baseline.c") // compile writes it
-	if library == "c" {
-		if err := run.Command(ctx, in, "make", "static"); err != nil {
-			return "", err
-		}
-		file = filepath.Join(in, "build", "libevensong.a")
-	}
-	return b.compile(ctx, "client-"+library, "client", "-std=gnu11", "-I", filepath.Join(in, "include", "evensong"), file, "-pthread")
-}
-
 // compile makes a member that is written in C, once.
-func (b *bench) compile(ctx context.Context, as, name string, libraries ...string) (string, error) {
-	program := filepath.Join(b.Dir, as)
+func (b *bench) compile(ctx context.Context, name string, libraries ...string) (string, error) {
+	program := filepath.Join(b.Dir, name)
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}

@@ -5,16 +5,12 @@ package run
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
-	"time"
 
 	"evensong/internal/admin/api"
-	"evensong/replicated"
 )
 
 // Cluster has the processes of one measurement of replicated data.
@@ -77,9 +73,6 @@ func (c *Cluster) StartProgram(name string, args ...string) (*Child, error) {
 	return p, err
 }
 
-// CPU is the processor time of all processes since their start.
-func (c *Cluster) CPU() time.Duration { return CPU(c.Programs) + CPU(c.Daemons) }
-
 // Explain adds the last line of each log to an error.
 func (c *Cluster) Explain(err error) error { return Explain(Explain(err, c.Programs), c.Daemons) }
 
@@ -112,39 +105,4 @@ func Keys(me, n int) []string {
 		keys[i] = fmt.Sprintf("%d-%02d", me, i)
 	}
 	return keys
-}
-
-// Raw is a codec that stores strings and bytes unchanged, so that values have the same size in all systems.
-type Raw struct{}
-
-// Marshal takes a string or bytes.
-func (Raw) Marshal(v any) ([]byte, error) {
-	if s, ok := v.(string); ok {
-		return []byte(s), nil
-	}
-	return v.([]byte), nil
-}
-
-// Unmarshal takes a pointer to a string or to bytes.
-func (Raw) Unmarshal(data []byte, v any) error {
-	if s, ok := v.(*string); ok {
-		*s = string(data)
-	} else {
-		*v.(*[]byte) = slices.Clone(data)
-	}
-	return nil
-}
-
-// OpenMap opens a space with the codec [Raw], and a map in it.
-func OpenMap[V any](ctx context.Context, address, space, name string, opts ...replicated.Option) (
-	*replicated.Space, *replicated.Map[V], error) {
-	s, err := replicated.Open(ctx, address, space, append(opts, replicated.WithCodec(Raw{}))...)
-	if err != nil {
-		return nil, nil, err
-	}
-	m, err := replicated.OpenMap[V](ctx, s, name)
-	if err != nil {
-		return nil, nil, errors.Join(err, s.Close())
-	}
-	return s, m, nil
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package run has what the measuring programs share: the main function with its flags, child processes, rings of
+// Package run has what consensus and peers share: the main function with its flags, child processes, rings of
 // daemons, members that send and receive, and reports.
 package run
 

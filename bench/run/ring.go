@@ -28,20 +28,20 @@ type Daemon struct {
 	Name      string
 	Index     int    // in its ring
 	TCP, Unix string // where clients connect; other daemons send to the address TCP, too
-	Args, Env []string
+	StateDir  string
+	Args      []string
 	Admin     *admin.Client
 
-	bench    *Bench
-	dir      string
-	stateDir string
-	starts   int
+	bench  *Bench
+	dir    string
+	starts int
 }
 
 // NewDaemon returns a daemon that has its files in dir. Its command has no addresses.
 func (b *Bench) NewDaemon(program, dir, name string, index int) *Daemon {
 	args, files := testcluster.Serve(program, name, filepath.Join(dir, name))
 	return &Daemon{Name: name, Index: index, Unix: files.Socket, Args: args, bench: b, dir: dir,
-		stateDir: files.StateDir, Admin: admin.NewClient("unix:"+files.Admin, admin.DialOptions{})}
+		StateDir: files.StateDir, Admin: admin.NewClient("unix:"+files.Admin, admin.DialOptions{})}
 }
 
 // Ring starts n daemons on loopback, named d1, d2 and so on, and waits until they are connected. edit, unless it is
@@ -103,11 +103,11 @@ func Connected(n int) func(*api.Status) string {
 // Start starts a daemon that has ended.
 func (d *Daemon) Start() (err error) {
 	d.starts++
-	err = os.MkdirAll(d.stateDir, 0o755)
+	err = os.MkdirAll(d.StateDir, 0o755)
 	if err != nil {
 		return err
 	}
-	d.Child, err = d.bench.Start(d.dir, fmt.Sprintf("%s-%d", d.Name, d.starts), d.Env, d.Args...)
+	d.Child, err = d.bench.Start(d.dir, fmt.Sprintf("%s-%d", d.Name, d.starts), nil, d.Args...)
 	return err
 }
 

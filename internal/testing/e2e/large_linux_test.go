@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// largeWait bounds each wait for a large ring. These tests check guarantees; bench/rings measures the times.
+	// largeWait bounds each wait for a large ring. These tests check guarantees; bench/peers measures the times.
 	largeWait = 2 * time.Minute
 	// largeVoters makes the first seven daemons vote, as a file does by default.
 	largeVoters = "EVENSONG_DATA_VOTERS=d001,d002,d003,d004,d005,d006,d007"

@@ -18,61 +18,66 @@ import (
 )
 
 const (
-	// partTime bounds one part, with its waits.
-	partTime = time.Minute
+	// rowTime bounds one row, with its waits.
+	rowTime = time.Minute
 	// calmTime lets the timers of overloaded daemons return to their defaults. They halve twice, after 2 s each.
 	calmTime = 4500 * time.Millisecond
 )
 
-// ring is one run: daemons of one program, and a client at each.
+// ring is one run of the part "rings": daemons on loopback addresses with default settings, a cluster key and state
+// directories in memory. Each has one client, and all clients are members of one group.
 type ring struct {
-	bench       *run.Bench
-	o           *options
-	program     string
+	bench       *bench
 	size, round int
 
 	dir     string // in memory
 	daemons []*run.Daemon
-	starts  int // of processes, for the names of their logs
 	victim  int
 	group   group
 	loadAt  time.Time // when the last load ended
-	leftOut []error
 }
 
-// measure returns the figures by part. After an error, it returns the complete ones, and keeps the logs.
-func (r *ring) measure(ctx context.Context) (values map[string]float64, err error) {
+// measureRings starts one ring of each size, and measures some rows. The other sizes continue after a failure.
+func (b *bench) measureRings(ctx context.Context, round int, rows []ringRow) error {
+	var failed []error
+	for _, size := range b.o.daemons {
+		r := &ring{bench: b, size: size, round: round}
+		err := r.measure(ctx, rows)
+		if err != nil {
+			failed = append(failed, fmt.Errorf("%d daemons: %w", size, err))
+		}
+	}
+	return errors.Join(failed...)
+}
+
+func (r *ring) measure(ctx context.Context, rows []ringRow) (err error) {
 	if r.dir, err = os.MkdirTemp("/dev/shm", "evsb"); err != nil {
-		return nil, err
+		return err
 	}
 	defer os.RemoveAll(r.dir)
-	if err := r.configure(); err != nil {
-		return nil, err
+	if err := r.configure(ctx); err != nil {
+		return err
 	}
-	values = map[string]float64{}
-	for i, p := range parts {
-		if i > 0 && !slices.Contains(r.o.parts, p.name) {
-			continue
-		}
-		one, cancel := context.WithTimeout(ctx, partTime)
-		v, failed := p.measure(r, one)
+	defer r.stop()
+	for _, row := range rows {
+		r.bench.Say("%d daemons, run %d: %s", r.size, r.round+1, row.title)
+		one, cancel := context.WithTimeout(ctx, rowTime)
+		value, err := row.measure(r, one)
 		cancel()
-		if failed != nil {
-			err = fmt.Errorf("%s: %w", p.name, failed)
-			break
+		if err != nil {
+			return fmt.Errorf("%s: %w", row.title, run.Explain(err, r.daemons))
 		}
-		values[p.name] = v
-		r.bench.Say("%d daemons, run %d, %s: %s %s", r.size, r.round+1, filepath.Base(r.program), p.name, run.Number(v))
+		r.bench.r.add(fmt.Sprint(r.size, " daemons: ", row.title), value)
 	}
-	r.stop()
-	if err = errors.Join(append(r.leftOut, err)...); err != nil && ctx.Err() == nil {
-		err = r.keepLogs(err)
-	}
-	return values, err
+	return nil
 }
 
 // configure writes the key and the file. The addresses follow from the process number, so two programs can run at once.
-func (r *ring) configure() error {
+func (r *ring) configure(ctx context.Context) error {
+	program, err := r.bench.Binary(ctx)
+	if err != nil {
+		return err
+	}
 	port, err := r.bench.Port()
 	if err != nil {
 		return err
@@ -80,21 +85,13 @@ func (r *ring) configure() error {
 	key, file := filepath.Join(r.dir, "key"), filepath.Join(r.dir, "spread.conf")
 	conf := fmt.Sprintf("ClusterKeyFile = %q\nSpread_Segment unicast:%d {\n", key, port)
 	for i := range r.size {
-		d := r.bench.NewDaemon(r.program, r.dir, fmt.Sprintf("d%03d", i+1), i)
+		d := r.bench.NewDaemon(program, r.dir, fmt.Sprintf("d%03d", i+1), i)
 		d.Args = append(d.Args, "-c", file)
 		r.daemons = append(r.daemons, d)
 		conf += fmt.Sprintf("    %s 127.%d.%d.%d\n", d.Name, 1+os.Getpid()/256%250, os.Getpid()%256, i+1)
 	}
-	return errors.Join(os.Mkdir(r.logDir(), 0o755), os.WriteFile(file, []byte(conf+"}\n"), 0o644),
+	return errors.Join(os.WriteFile(file, []byte(conf+"}\n"), 0o644),
 		os.WriteFile(key, []byte(seal.Format(seal.Draw())+"\n"), 0o600))
-}
-
-func (r *ring) logDir() string { return filepath.Join(r.dir, "logs") }
-
-func (r *ring) start(d *run.Daemon) (err error) {
-	r.starts++
-	d.Child, err = r.bench.Start(r.logDir(), fmt.Sprintf("%s-%d", d.Name, r.starts), nil, d.Args...)
-	return err
 }
 
 // stop kills all daemons at once, because each orderly end would make the others form a ring. With -profile, it
@@ -111,15 +108,6 @@ func (r *ring) stop() {
 	}
 	all.Wait()
 	r.group.close()
-}
-
-// keepLogs copies the logs, and adds their place to a problem.
-func (r *ring) keepLogs(problem error) error {
-	to := filepath.Join(r.o.logs, "rings-"+filepath.Base(r.dir))
-	if err := os.CopyFS(to, os.DirFS(r.logDir())); err != nil {
-		return errors.Join(problem, err)
-	}
-	return fmt.Errorf("%w; logs: %s", problem, to)
 }
 
 // awaitRing waits until all daemons are in one ring. It returns when the last one installed that ring, and the index of
@@ -143,7 +131,7 @@ func (r *ring) awaitRing(ctx context.Context) (installed time.Time, representati
 		case <-d.Ended:
 			return installed, 0, d.Problem("it has ended")
 		case <-ctx.Done():
-			return installed, 0, fmt.Errorf("no common ring within %v; waiting for %s", partTime, d.Name)
+			return installed, 0, fmt.Errorf("no common ring within %v; waiting for %s", rowTime, d.Name)
 		case <-time.After(200 * time.Millisecond):
 			i = 0
 		}
@@ -154,7 +142,7 @@ func (r *ring) awaitRing(ctx context.Context) (installed time.Time, representati
 // calm waits until each daemon runs and has a client, and calmTime has passed without a view or a load.
 func (r *ring) calm(ctx context.Context) error {
 	if !r.daemons[r.victim].Running() {
-		if err := r.start(r.daemons[r.victim]); err != nil {
+		if err := r.daemons[r.victim].Start(); err != nil {
 			return err
 		}
 		if _, _, err := r.awaitRing(ctx); err != nil {

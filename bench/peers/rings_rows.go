@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"strconv"
 	"syscall"
@@ -13,6 +12,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/client"
+	"evensong/replicated"
 )
 
 const (
@@ -21,22 +21,39 @@ const (
 	loneSamples = 5
 	// inFlight bounds the messages of all senders together, so that a large ring delivers the last ones soon.
 	inFlight = 800
-	// busyTime is how long the busy loops run before the kill.
-	busyTime = 3 * time.Second
 )
+
+// A ringRow is a figure of a ring.
+type ringRow struct {
+	title   string
+	measure func(*ring, context.Context) (float64, error)
+}
+
+// ringRows has the order of a run. The first row starts the ring, and the last one leaves a daemon stopped.
+var ringRows = []ringRow{
+	{"simultaneous start to one ring, ms", (*ring).form},
+	{"idle, in cores", (*ring).idle},
+	{"latency of a single Agreed message, ms", (*ring).agreed},
+	{"latency of a single Safe message, ms", (*ring).safe},
+	{"latency of a single update, ms", (*ring).update},
+	{"messages/s of 1,350 bytes to each client", (*ring).throughput},
+	{"view after a kill, ms", (*ring).kill},
+	{"view after a hang, ms", (*ring).hang},
+}
 
 func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// form starts all daemons, and chooses the victim.
+// form starts all daemons, and chooses the victim. That is the representative in the first run, and the other runs
+// spread their victims over the ring.
 func (r *ring) form(ctx context.Context) (float64, error) {
 	begin := time.Now()
 	for _, d := range r.daemons {
-		if err := r.start(d); err != nil {
+		if err := d.Start(); err != nil {
 			return 0, err
 		}
 	}
 	installed, representative, err := r.awaitRing(ctx)
-	r.victim = (representative + r.round*(r.size-1)/max(1, r.o.runs-1)) % r.size
+	r.victim = (representative + r.round*(r.size-1)/max(1, r.bench.o.runs-1)) % r.size
 	return millis(installed.Sub(begin)), err
 }
 
@@ -66,11 +83,15 @@ func (r *ring) message(ctx context.Context, service client.Service) (float64, er
 
 // update uses the daemon of the victim, so that some runs use a voter and others do not.
 func (r *ring) update(ctx context.Context) (float64, error) {
-	space, m, err := run.OpenMap[string](ctx, "unix:"+r.daemons[r.victim].Unix, "rings", "m")
+	space, err := replicated.Open(ctx, "unix:"+r.daemons[r.victim].Unix, "rings", replicated.WithCodec(replicated.Raw{}))
 	if err != nil {
 		return 0, err
 	}
 	defer space.Close()
+	m, err := replicated.OpenMap[string](ctx, space, "m")
+	if err != nil {
+		return 0, err
+	}
 	if err := m.Put(ctx, "k", "v"); err != nil { // the first update also registers the program
 		return 0, err
 	}
@@ -104,62 +125,23 @@ func (r *ring) throughput(ctx context.Context) (float64, error) {
 	if err := r.calm(ctx); err != nil {
 		return 0, err
 	}
-	load, err := r.bench.Load(ctx, r.daemons, "max", "--bytes", "1350", "--window", strconv.Itoa(inFlight/r.size),
+	result, err := r.bench.Load(ctx, r.daemons, "max", "--bytes", "1350", "--window", strconv.Itoa(inFlight/r.size),
 		"--warm", "500ms", "--time", "2s")
 	if err != nil {
 		return 0, err
 	}
 	r.loadAt = time.Now()
-	return load.Slowest, nil
+	return result.Slowest, nil
 }
 
-func (r *ring) kill(ctx context.Context) (float64, error) {
-	if err := r.calm(ctx); err != nil {
-		return 0, err
-	}
-	var loops []*run.Child
-	defer func() { run.Stop(loops) }()
-	for i := range r.o.busy {
-		loop, err := r.bench.Start(r.dir, fmt.Sprint("busy", i), nil, run.Self(), "busy")
-		if err != nil {
-			return 0, err
-		}
-		loops = append(loops, loop)
-	}
-	if len(loops) > 0 {
-		if _, err := run.Ask(ctx, loops, ""); err != nil {
-			return 0, err
-		}
-		if _, err := run.Ask(ctx, loops, "spin"); err != nil {
-			return 0, err
-		}
-		if err := run.Pause(ctx, busyTime); err != nil {
-			return 0, err
-		}
-	}
-	return r.fault(ctx, syscall.SIGKILL)
-}
-
-// busyLoop uses a processor from its first command until its input ends.
-func busyLoop(_ context.Context, _ []string, in io.Reader, out io.Writer) error {
-	return run.Answer(in, out, func([]string) (string, error) {
-		go func() {
-			for n := 0; ; n++ {
-			}
-		}()
-		return "spinning", nil
-	})
-}
-
-func (r *ring) hang(ctx context.Context) (float64, error) {
-	if err := r.calm(ctx); err != nil {
-		return 0, err
-	}
-	return r.fault(ctx, syscall.SIGSTOP)
-}
+func (r *ring) kill(ctx context.Context) (float64, error) { return r.fault(ctx, syscall.SIGKILL) }
+func (r *ring) hang(ctx context.Context) (float64, error) { return r.fault(ctx, syscall.SIGSTOP) }
 
 // fault sends a signal to the victim, and returns the time until all other clients have one view.
 func (r *ring) fault(ctx context.Context, signal syscall.Signal) (float64, error) {
+	if err := r.calm(ctx); err != nil {
+		return 0, err
+	}
 	d := r.daemons[r.victim]
 	defer r.group.forget(d.Name).Abort()
 	r.group.takeSplit() // joins have made smaller views
@@ -169,8 +151,9 @@ func (r *ring) fault(ctx context.Context, signal syscall.Signal) (float64, error
 	}
 	end, err := r.group.awaitView(ctx)
 	if split := r.group.takeSplit(); split != "" {
-		r.leftOut = append(r.leftOut, fmt.Errorf("ANOTHER DAEMON WAS LEFT OUT after %s got the signal %q at %s: %s",
-			d.Name, signal, begin.UTC().Format("15:04:05.000"), split))
+		r.bench.Note("%s", split)
+		r.bench.r.Problems = append(r.bench.r.Problems,
+			fmt.Sprintf("a healthy one of %d daemons was left out after %s got the signal %q", r.size, d.Name, signal))
 	}
 	return millis(end.Sub(begin)), err
 }

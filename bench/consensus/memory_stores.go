@@ -12,32 +12,24 @@ import (
 	"strconv"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"evensong/replicated"
 )
 
-// These are the loads of the part "peaks".
+// fillers are the loads of the part "memory" that use the library.
+var fillers = map[string]func(context.Context, opener, filling) error{
+	"maps": fillMaps, "machine": fillMachine(newTable), "freeze": fillMachine(newFreezingTable),
+}
 
 const (
 	spaceBytes = 220 << 20 // stay below the limit for the maps of one space
 	rowCost    = 80        // of a row beside its value
 )
 
-// An opener opens a space at a separate or an embedded daemon.
-type opener func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error)
-
-func openAt(address string) opener {
-	return func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
-		return replicated.Open(ctx, address, space, opts...)
-	}
-}
-
-func loadMaps(ctx context.Context, open opener, r dataSet) error {
+func fillMaps(ctx context.Context, open opener, r filling) error {
 	all := make([]*replicated.Map[string], 1+r.count*(len(r.value)+rowCost)/spaceBytes)
 	for i := range all {
-		s, err := open(ctx, fmt.Sprint(space, i))
+		s, err := open(ctx, fmt.Sprint("rows", i))
 		if err != nil {
 			return err
 		}
@@ -50,8 +42,8 @@ func loadMaps(ctx context.Context, open opener, r dataSet) error {
 	return r.writePasses(func(i int) error { return all[i%len(all)].Put(ctx, strconv.Itoa(i), r.value) })
 }
 
-func loadEtcd(ctx context.Context, address string, r dataSet) error {
-	conn, err := grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials()))
+func fillEtcd(ctx context.Context, address string, r filling) error {
+	conn, err := dial(address)
 	if err != nil {
 		return err
 	}
@@ -63,11 +55,11 @@ func loadEtcd(ctx context.Context, address string, r dataSet) error {
 	})
 }
 
-func loadMachine[M interface {
+func fillMachine[M interface {
 	Apply(replicated.Moment, tableRow) bool
-}](fresh func() M) func(context.Context, opener, dataSet) error {
-	return func(ctx context.Context, open opener, r dataSet) error {
-		s, err := open(ctx, space)
+}](fresh func() M) func(context.Context, opener, filling) error {
+	return func(ctx context.Context, open opener, r filling) error {
+		s, err := open(ctx, "rows")
 		if err != nil {
 			return err
 		}

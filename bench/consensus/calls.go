@@ -1,0 +1,79 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package main
+
+import (
+	"context"
+
+	"evensong/bench/run"
+)
+
+// These parts measure single kinds of calls, with three members on loopback. Completed loads count despite an error.
+
+// compareOnLoopback compares the libraries with their data in memory.
+func (d *deployments) compareOnLoopback(ctx context.Context) error {
+	systems := []system{d.evensong, ownSystem(raftName), ownSystem(gatherName), ownSystem(forwardName)}
+	found, err := d.measureRates(ctx, setting{Members: 3}, systems, loopbackLoads)
+	d.sheet.addLoopback(found, systems)
+	return err
+}
+
+func (s *sheet) addLoopback(found rates, systems []system) {
+	for _, l := range loopbackLoads {
+		for i, column := range []string{"Evensong", "plain Raft", "Raft with batching", "Raft with forwarding"} {
+			best := found.of(l, systems[i]).thousands
+			if best == nil || l.title == "" {
+				continue
+			}
+			for _, name := range l.rivals {
+				other := found.of(loadNamed(name), systems[i]).thousands
+				if systems[i].kind != evensongName && other != nil && run.Median(other) > run.Median(best) {
+					best = other
+				}
+			}
+			s.addValues(loopbackTable, l.title, column, best)
+		}
+	}
+}
+
+// compareEtcdClients lets the same client call etcd and Evensong's port.
+func (d *deployments) compareEtcdClients(ctx context.Context) error {
+	port := ownSystem(portName)
+	systems := []system{port, d.etcd, ownSystem(leasedPortName)}
+	found, err := d.measureRates(ctx, setting{Members: 3, Disk: true}, systems, etcdLoads)
+	for _, l := range etcdLoads {
+		own, etcd := found.of(l, port), found.of(l, d.etcd)
+		d.sheet.addValues(etcdTable, l.title, "Evensong, thousands per second", own.thousands)
+		d.sheet.addValues(etcdTable, l.title, "etcd, thousands per second", etcd.thousands)
+		d.sheet.addValues(etcdTable, l.title, "Evensong, µs", own.serverMicros)
+		d.sheet.addValues(etcdTable, l.title, "etcd, µs", etcd.serverMicros)
+		d.sheet.addValues(etcdTable, l.title, "ratio", run.Ratios(etcd.serverMicros, own.serverMicros))
+	}
+	d.sheet.addServerTimes(found, systems, etcdLoads)
+	return err
+}
+
+// compareTransactions divides the throughput of Evensong's two clients by etcd's, round by round.
+func (d *deployments) compareTransactions(ctx context.Context) error {
+	systems := []system{ownSystem(portName), ownSystem(evensongName), d.etcd}
+	found, err := d.measureRates(ctx, setting{Members: 3, Disk: true}, systems, transactionLoads)
+	for _, l := range transactionLoads {
+		for i, column := range []string{"etcd's client at Evensong", "`Transact`"} {
+			ratios := run.Ratios(found.of(l, systems[i]).thousands, found.of(l, d.etcd).thousands)
+			if len(ratios) == 0 {
+				continue
+			}
+			d.sheet.add(entry{Table: transactionTable, Row: l.title, Column: column, Values: ratios, ShowsRange: true})
+		}
+	}
+	d.sheet.addServerTimes(found, systems, transactionLoads)
+	return err
+}
+
+func (s *sheet) addServerTimes(found rates, systems []system, loads []load) {
+	for _, l := range loads {
+		for _, system := range systems {
+			s.addValues(serverTable, l.title, system.name, found.of(l, system).serverMicros)
+		}
+	}
+}

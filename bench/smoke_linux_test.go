@@ -1,0 +1,35 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package bench
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"evensong/internal/testing/testcluster"
+)
+
+// TestSmoke runs the parts that need neither root nor etcd's server, with tiny sizes. It judges no figure.
+func TestSmoke(t *testing.T) {
+	program, err := testcluster.BuildCheckout(t.Context(), t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for command, rows := range map[string][]string{
+		"./consensus deployments -parts loopback,restarts,memory -rounds 1 -time 20ms -kills 1 -states 1": {
+			"| asynchronous writes | ", "| 1 kills | ", "| daemon, during a restart | ", "`Freeze` | ",
+		},
+		"./peers -parts start,groups,clients -runs 1 -daemons 3 -groups 100 -clients 50": {
+			"| 3 daemons: simultaneous start", "| 100 groups: pause when all members", "| 10 joins of one group",
+		},
+	} {
+		args := append(strings.Fields("run "+command), "-quiet", "-o", "markdown", "-binary", program)
+		out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
+		for _, row := range rows {
+			if err != nil || !strings.Contains(string(out), row) {
+				t.Fatalf("%s: %v; want %q in\n%s", command, err, row, out)
+			}
+		}
+	}
+}
