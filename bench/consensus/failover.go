@@ -64,13 +64,8 @@ func (d *deployments) compareFailovers(ctx context.Context) error {
 		next := contenders[i]
 		for _, f := range failures {
 			var pause time.Duration
-			var syncs []entry
-			measure := func(c *cluster) error {
-				err := c.timeSyncs(calmTime, func() (err error) {
-					pause, err = c.failOver(ctx, f, next.commands)
-					return err
-				})
-				syncs = c.syncFigures(syncTable(failoverTable), next.row, f.column)
+			measure := func(c *cluster) (err error) {
+				pause, err = c.failOver(ctx, f, next.commands)
 				return err
 			}
 			what := next.row + ", " + f.column
@@ -86,7 +81,6 @@ func (d *deployments) compareFailovers(ctx context.Context) error {
 			}
 			d.bench.Say("round %d of %d, %s: %v", round+1, d.rounds, what, pause)
 			d.sheet.add(single(failoverTable, next.row, f.column, milliseconds(pause)))
-			d.sheet.add(syncs...)
 		}
 	}
 	return errors.Join(failed...)

@@ -64,13 +64,9 @@ func (d *deployments) compareUnder(ctx context.Context, c condition) error {
 	}
 	_, err = inner.Measure(ctx, d.bench.Bench)
 	for _, e := range inner.sheet.Entries {
-		table, isSync := strings.CutPrefix(e.Table, syncTable(""))
-		e.Table = conditionTables[c.part][table]
+		e.Table = conditionTables[c.part][e.Table]
 		if e.Table == "" {
 			continue
-		}
-		if isSync {
-			e.Table = syncTable(e.Table)
 		}
 		e.Row += c.remark
 		d.sheet.add(e)

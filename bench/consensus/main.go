@@ -14,8 +14,7 @@
 //
 // One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds.
 //
-// Data on disk is in the folder of temporary files. Otherwise it is in memory, for etcd in a memory file system. For
-// root, further tables have the longest sync of each row on disk.
+// Data on disk is in the folder of temporary files. Otherwise it is in memory, for etcd in a memory file system.
 package main
 
 import (
@@ -65,7 +64,6 @@ func (s setting) title() string {
 // bench is one run of this program.
 type bench struct {
 	*run.Bench
-	clusters   int             // started so far
-	ticks      func() cpuTicks // nil: stolen time repeats no measurement
-	lacksTrace bool            // syncTrace has reported that
+	clusters int             // started so far
+	ticks    func() cpuTicks // nil: stolen time repeats no measurement
 }

@@ -118,7 +118,6 @@ func (d *deployments) measureOnce(ctx context.Context, c *cluster, l load, found
 		s.serverMicros = append(s.serverMicros, serverTime.Seconds()*1e6/float64(max(1, sum.Total)))
 	}
 	found[[2]string{l.name, c.name}] = s
-	d.sheet.add(c.syncFigures(syncTable("calls on loopback"), l.title, c.name)...)
 	return nil
 }
 
@@ -166,11 +165,7 @@ func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum count,
 			return sum, 0, err
 		}
 	}
-	var counts []count
-	err = c.timeSyncs(warm, func() (err error) {
-		counts, err = run.Reports[count](ctx, programs(members), "")
-		return err
-	})
+	counts, err := run.Reports[count](ctx, programs(members), "")
 	if err != nil {
 		return sum, 0, err
 	}

@@ -38,7 +38,6 @@ type entry struct {
 	Tail               []float64 `json:",omitempty"` // and after a slash, the 99th percentile of these
 	Beside             []float64 `json:",omitempty"` // or after a slash, the median of these
 	ShowsRange         bool      `json:",omitempty"` // the cell also shows the lowest and the highest value
-	ShowsMax           bool      `json:",omitempty"` // the cell shows the highest value instead of the median
 }
 
 func single(table, row, column string, value float64) entry {
@@ -46,9 +45,6 @@ func single(table, row, column string, value float64) entry {
 }
 
 func (e entry) String() string {
-	if e.ShowsMax {
-		return rounded(slices.Max(e.Values))
-	}
 	text := rounded(run.Median(e.Values))
 	if e.ShowsRange {
 		text += " (" + rounded(slices.Min(e.Values)) + " to " + rounded(slices.Max(e.Values)) + ")"

@@ -33,7 +33,7 @@ func TestMeasurementsReachThePicture(t *testing.T) {
 	row := regexp.MustCompile(`(Raft, default timeouts).*`)
 	changed := row.ReplaceAllString(string(findTable(string(page), pauses)), "$1 | 1 | 9,876 | 3 | 4 |")
 	files, err := generate(repository, []table{
-		table(changed), "| longest sync in ms, for: x | y |\n", "| reads in lease mode, ms | y |\n",
+		table(changed), "| peaks in MiB | y |\n", "| reads in lease mode, ms | y |\n",
 		"| Mbit/s sent, Raft's leader first | y |\n", "| thousand requests a second, same machine | y |\n",
 		"| µs of CPU time for a request | y |\n",
 	})
