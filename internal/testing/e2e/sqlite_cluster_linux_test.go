@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -31,21 +32,30 @@ type sqlCluster struct {
 	http http.Client
 }
 
-// newSQLCluster builds the example, which needs a C compiler. It starts no member. Zero is the default of logBytes.
-func newSQLCluster(t *testing.T, logBytes int) *sqlCluster {
-	enabled(t)
-	program := filepath.Join(t.TempDir(), "sqlite")
+// sqlProgram builds the example, which needs a C compiler.
+var sqlProgram = sync.OnceValues(func() (string, error) {
+	program := filepath.Join(testcluster.BuildDir, "sqlite")
 	build := exec.Command("go", "build", "-C", "../../../examples/sqlite", "-o", program)
 	build.Env = append(build.Environ(), "CGO_ENABLED=1")
+	return program, testcluster.Finish(build)
+})
+
+// newSQLCluster starts no member. A logBytes of zero selects the default.
+func newSQLCluster(t *testing.T, logBytes int) *sqlCluster {
+	enabled(t)
+	program, err := sqlProgram()
+	if err != nil {
+		t.Fatal(err)
+	}
 	c := &sqlCluster{Cluster: testcluster.New(t, program, "a", "b", "c"), t: t}
-	c.must(testcluster.Finish(build))
 	c.http = http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 16}, Timeout: sqlPatience}
+	key := strings.Repeat("0123456789abcdef", 4)
 	var members []string
 	for _, d := range c.Daemons {
 		members = append(members, d.Name+"="+d.Addr)
 	}
 	for _, d := range c.Daemons {
-		d.Args = []string{"env", "SQL_MEMBERS=" + strings.Join(members, ","), "SQL_KEY=" + strings.Repeat("5a", 32),
+		d.Args = []string{"env", "SQL_MEMBERS=" + strings.Join(members, ","), "SQL_KEY=" + key,
 			program, "-log-bytes", strconv.Itoa(logBytes), d.Name, strconv.Itoa(d.Port + 1)}
 	}
 	return c
@@ -94,12 +104,13 @@ func (c *sqlCluster) kill(members ...int) {
 	}
 }
 
-// until repeats an attempt until it succeeds.
+// until repeats an attempt until it succeeds. All members must run meanwhile.
 func (c *sqlCluster) until(attempt func() error) {
 	c.t.Helper()
 	deadline := time.Now().Add(sqlPatience)
 	for err := attempt(); err != nil; err = attempt() {
-		if time.Now().After(deadline) {
+		hasEnded := slices.ContainsFunc(c.Daemons, func(d *testcluster.Daemon) bool { return !d.Running() })
+		if hasEnded || time.Now().After(deadline) {
 			c.t.Fatal(err)
 		}
 		time.Sleep(50 * time.Millisecond)
