@@ -60,7 +60,7 @@ func randomPair(keys []string) []string {
 func reader(ctx context.Context, s store, l load, next func() []string) caller {
 	read := s.get
 	if l.step == "peek" {
-		read = s.peek
+		read = s.(library).peek
 	}
 	reads := 1
 	isLocal := l.clocks || l.step == "peek"

@@ -105,24 +105,15 @@ func (e *etcd) transact(ctx context.Context, keys []string) error {
 	return err
 }
 
-func (e *etcd) read(ctx context.Context, r *pb.RangeRequest) (int, error) {
-	answer, err := e.kv().Range(ctx, r)
+func (e *etcd) get(ctx context.Context, key string) (int, error) {
+	answer, err := e.kv().Range(ctx, &pb.RangeRequest{Key: []byte(key)})
 	if len(answer.GetKvs()) == 0 {
 		return 0, err
 	}
-	if len(answer.Kvs) != 1 || !isEntry(answer.Kvs[0], string(r.Key)) {
-		return 0, fmt.Errorf("read of %s: %v", r.Key, answer)
+	if len(answer.Kvs) != 1 || !isEntry(answer.Kvs[0], key) {
+		return 0, fmt.Errorf("read of %s: %v", key, answer)
 	}
 	return len(answer.Kvs[0].Value), nil
-}
-
-func (e *etcd) get(ctx context.Context, key string) (int, error) {
-	return e.read(ctx, &pb.RangeRequest{Key: []byte(key)})
-}
-
-// peek reads the copy of this client's server.
-func (e *etcd) peek(ctx context.Context, key string) (int, error) {
-	return e.read(ctx, &pb.RangeRequest{Key: []byte(key), Serializable: true})
 }
 
 func (e *etcd) leads(ctx context.Context) bool {

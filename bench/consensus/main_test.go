@@ -40,8 +40,7 @@ func (f *fake) get(_ context.Context, key string) (int, error) {
 	return len(f.values[key]), nil
 }
 
-func (f *fake) peek(ctx context.Context, key string) (int, error) { return f.get(ctx, key) }
-func (f *fake) leads(context.Context) bool                        { return true }
+func (f *fake) leads(context.Context) bool { return true }
 
 func TestProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -54,7 +53,7 @@ func TestProgram(t *testing.T) {
 		for _, c := range []struct {
 			command string
 			want    float64
-		}{{"run get1 4 1s", 4000}, {"run txn 8 1s", 80_000}, {"run peek 1 1s", 1000}} {
+		}{{"run get1 4 1s", 4000}, {"run txn 8 1s", 80_000}, {"run get1 1 1s", 1000}} {
 			answer, err := do(c.command)
 			var n count
 			_ = json.Unmarshal([]byte(answer), &n)

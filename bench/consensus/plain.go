@@ -125,11 +125,6 @@ func (s *plainStore[Op]) get(ctx context.Context, key string) (int, error) {
 	return size, err
 }
 
-func (s *plainStore[Op]) peek(_ context.Context, key string) (size int, err error) {
-	s.machine.Peek(func(m *plain[Op]) { size = len(m.values[key]) })
-	return size, nil
-}
-
 func (s *plainStore[Op]) leads(ctx context.Context) bool {
 	return s.put(ctx, []string{"key"}, value) == nil
 }

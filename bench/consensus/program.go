@@ -23,14 +23,14 @@ type store interface {
 	put(ctx context.Context, keys []string, value string) error
 	// get reads the newest value of a key, and returns its length. It includes all updates that ended before.
 	get(ctx context.Context, key string) (int, error)
-	// peek reads the value in this member's own copy, which may be old.
-	peek(ctx context.Context, key string) (int, error)
 	// leads reports whether this member orders the updates. Without a leader, all members do.
 	leads(ctx context.Context) bool
 }
 
 // library is a store that runs in the program's process.
 type library interface {
+	// peek reads the value in this member's own copy, which may be old.
+	peek(ctx context.Context, key string) (int, error)
 	// putAsync is like put, but waits only while too many updates are under way. It has one caller.
 	putAsync(ctx context.Context, key, value string) error
 	// flush waits for the updates of putAsync.

@@ -13,7 +13,6 @@ import (
 // The first cell of a table is its name, by which the program picture finds it in the manual.
 const (
 	throughputTable   = "thousand requests a second"
-	cpuTable          = "µs of CPU time for a request"
 	localTable        = "% of reads without a round trip"
 	linkTable         = "Mbit/s sent, Raft's leader first"
 	loneCallerTable   = "requests a second at the slowest member"

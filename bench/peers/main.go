@@ -11,10 +11,9 @@
 //
 //	apt-get install corosync libcpg-dev gcc iproute2
 //	go run -C bench ./peers -against corosync -bytes 100,1350,8192,65000   # the best of a sweep over its settings
-//	go run -C bench ./peers -against corosync-udpu -measure load,ping,half
+//	go run -C bench ./peers -against corosync-udpu -measure load,ping,idle
 //	go run -C bench ./peers -what evensong+safe -against evensong -bytes 100,1350
 //	go run -C bench ./peers -against evensong+binary=OLD                   # two versions
-//	go run -C bench ./peers -scale -nodes 4,8                              # the cost of a delivery with more daemons
 //	go run -C bench ./peers -against raw-multicast,raw-segment -bytes 1350 # a call for each datagram; for many
 //
 // Each node is a network namespace. Cables connect the nodes to one bridge, which carries multicast. Each system has a
@@ -49,8 +48,6 @@ type options struct {
 	time     time.Duration
 	sweep    []string // settings of corosync to try
 	sweeps   time.Duration
-	scale    bool // compare each system with itself on other numbers of nodes
-	given    func(flag string) bool
 
 	daemons         []int
 	runs            int
@@ -71,7 +68,6 @@ const (
 	load = "load" // as much as the window permits
 	ping = "ping" // one member, one message in flight
 	idle = "idle" // nothing at all
-	half = "half" // by schedule, half of what the second system carries
 )
 
 const (
@@ -93,10 +89,6 @@ drops this share of its datagrams), evensong+--FLAG=VALUE of serve, evensong+bin
 corosync-TRANSPORT+SETTING=VALUE of totem or system. corosync is the best of -sweep with all transports`
 
 func (o *options) Flags(f *flag.FlagSet) {
-	o.given = func(name string) (given bool) {
-		f.Visit(func(x *flag.Flag) { given = given || x.Name == name })
-		return given
-	}
 	run.List(f, &o.parts, "parts", pairsPart, "`PARTS` to measure: pairs (of systems), rings, start (the first row "+
 		"of rings), groups, clients", run.OneOf(pairsPart, ringsPart, startPart, groupsPart, clientsPart))
 	run.List(f, &o.daemons, "daemons", "4,32,64", "rings, start: `SIZES` of the rings", run.Between(3, 128))
@@ -106,10 +98,9 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.what, "what", evensong, "`SYSTEMS` to compare", parseSystem)
 	run.List(f, &o.against, "against", corosync, "`SYSTEMS` to compare each of them with: "+systemsHelp, parseSystem)
 	run.List(f, &o.nodes, "nodes", "4", "`NUMBERS` of nodes, one after the other", run.Between(1, run.MaxMembers))
-	f.BoolVar(&o.scale, "scale", false, "compare each of -what on the second and each further of -nodes with itself on the first, and the cost of deliveries")
 	run.List(f, &o.bytes, "bytes", "100", "payload `BYTES`", run.Between(run.MinPayload, 65000))
-	run.List(f, &o.measures, "measure", load, "`WAYS` to send: load, ping (one in flight), half (by schedule, half of "+
-		"what the second of the pair carries), idle (nothing)", run.OneOf(load, ping, half, idle))
+	run.List(f, &o.measures, "measure", load, "`WAYS` to send: load, ping (one in flight), idle (nothing)",
+		run.OneOf(load, ping, idle))
 	f.IntVar(&o.pairs, "pairs", 9, "`PAIRS` of runs of each comparison; the result has medians")
 	f.DurationVar(&o.warm, "warm", 300*time.Millisecond, "`TIME` before each run counts")
 	f.DurationVar(&o.time, "time", time.Second, "`TIME` of each run")
@@ -121,21 +112,12 @@ func (o *options) Flags(f *flag.FlagSet) {
 }
 
 func (o *options) Check() error {
-	if o.scale {
-		o.against = nil
-	}
 	for _, s := range o.what {
 		if s.name == corosync {
 			return fmt.Errorf("-what %s: the best of a sweep can only be on the other side", s.text)
 		}
 	}
 	switch {
-	case o.scale && o.given("against"):
-		return errors.New("-scale: each of -what is compared with itself; leave -against out")
-	case o.scale && len(o.nodes) < 2:
-		return errors.New("-scale: want two numbers of -nodes at least; for example -nodes 4,8")
-	case o.scale && !slices.Contains(o.measures, load):
-		return fmt.Errorf("-scale: the verdict is about deliveries under load; add %s to -measure", load)
 	case o.clients < clientsPerGroup:
 		return fmt.Errorf("-clients %d: want at least %d", o.clients, clientsPerGroup)
 	case min(o.pairs, o.runs, o.groups) < 1 || min(o.time, o.sweeps) <= 0 || o.warm < 0:
@@ -194,16 +176,7 @@ func (b *bench) runPart(ctx context.Context, part string, round int) error {
 
 func (b *bench) comparePairs(ctx context.Context) error {
 	o := b.o
-	if o.scale {
-		for _, n := range o.nodes[1:] {
-			for _, what := range o.what {
-				if err := b.scale(ctx, what, n, o.nodes[0]); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	for _, n := range o.nodes { // with -scale, -against is empty
+	for _, n := range o.nodes {
 		for _, against := range o.against {
 			for _, what := range o.what {
 				if err := b.compare(ctx, what, against, n); err != nil {

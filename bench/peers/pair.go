@@ -19,7 +19,7 @@ type bench struct {
 	r       result
 	started int // clusters
 	// once measures a side of a duel once. Tests replace the method of this name.
-	once func(d *duel, ctx context.Context, side int, way string, bytes int, rate float64) (sample, error)
+	once func(d *duel, ctx context.Context, side int, way string, bytes int) (sample, error)
 
 	bests map[[2]int]system // of the sweeps, by nodes and bytes
 }
@@ -59,11 +59,6 @@ var figures = map[string][]struct {
 		{"one in flight, p50 µs", func(s sample) float64 { return s.p50 }},
 		{"one in flight, p99 µs", func(s sample) float64 { return s.p99 }},
 	},
-	half: {
-		{"half of the second's rate, p50 µs", func(s sample) float64 { return s.p50 }},
-		{"half of the second's rate, p99 µs", func(s sample) float64 { return s.p99 }},
-		{"half of the second's rate, CPU µs per delivery", func(s sample) float64 { return s.cpu }},
-	},
 }
 
 // errNothing means that a run was too short for this busy machine.
@@ -71,10 +66,6 @@ var errNothing = errors.New("nothing of its own was delivered")
 
 // tries limits the attempts of each run, each with new daemons.
 const tries = 3
-
-// primeTime is the time under load after which daemons have their final memory and windows. In the first third of a
-// second, four new daemons on two busy cores carry a quarter of their later rate at 65000 bytes.
-const primeTime = time.Second
 
 // compare measures two systems on n nodes.
 func (b *bench) compare(ctx context.Context, what, against system, n int) error {
@@ -116,52 +107,40 @@ func (b *bench) compare(ctx context.Context, what, against system, n int) error 
 type duel struct {
 	b        *bench
 	systems  [2]system
-	nodes    [2]int
-	alone    bool          // only the side that is measured runs; else both run, one of them idle
-	prime    bool          // new daemons have a first load that does not count, because the sides start at different times
-	time     time.Duration // of each run
+	nodes    int
 	clusters [2]*cluster
 }
 
 // String names both systems, with their nodes.
 func (d *duel) String() string {
-	return fmt.Sprintf("%s : %s, %s nodes", d.systems[0].text, d.systems[1].text, versus(d.nodes[0], d.nodes[1]))
+	return fmt.Sprintf("%s : %s, %d nodes", d.systems[0].text, d.systems[1].text, d.nodes)
 }
 
-// start starts the systems that must run while a side is measured.
-func (d *duel) start(ctx context.Context, side int) error {
-	if d.alone {
-		d.end(1 - side)
-	}
+// start starts the systems that do not run.
+func (d *duel) start(ctx context.Context) error {
 	for i, s := range d.systems {
-		if d.clusters[i] != nil || d.alone && i != side {
+		if d.clusters[i] != nil {
 			continue
 		}
-		d.b.Say("starting %s on %d nodes", s.text, d.nodes[i])
+		d.b.Say("starting %s on %d nodes", s.text, d.nodes)
 		var err error
-		if d.clusters[i], err = d.b.start(ctx, s, d.nodes[i]); err != nil {
+		if d.clusters[i], err = d.b.start(ctx, s, d.nodes); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (d *duel) end(side int) {
-	d.clusters[side].stop()
-	d.clusters[side] = nil
-}
-
 func (d *duel) stop() {
-	d.end(0)
-	d.end(1)
+	for side, c := range d.clusters {
+		c.stop()
+		d.clusters[side] = nil
+	}
 }
 
+// compareSizes measures sizes one after the other.
 func (b *bench) compareSizes(ctx context.Context, what, against system, n int, sizes []int) error {
-	return b.duel(ctx, &duel{b: b, systems: [2]system{what, against}, nodes: [2]int{n, n}, time: b.o.time}, sizes)
-}
-
-// duel measures sizes one after the other.
-func (b *bench) duel(ctx context.Context, d *duel, sizes []int) error {
+	d := &duel{b: b, systems: [2]system{what, against}, nodes: n}
 	defer d.stop()
 	for _, bytes := range sizes {
 		err := d.compare(ctx, bytes)
@@ -184,36 +163,19 @@ func (b *bench) failed(ctx context.Context, err error, what string) error {
 // compare measures one size.
 func (d *duel) compare(ctx context.Context, bytes int) error {
 	b := d.b
-	var full []float64 // rates of the second system under load
 	for _, way := range b.o.measures {
-		var rates [2]float64 // of each member of a side, for sending by schedule
-		if way == half {
-			if full == nil {
-				s, err := b.once(d, ctx, 1, load, bytes, 0)
-				if err != nil {
-					return err
-				}
-				full = []float64{s.rate}
-			}
-			for side := range rates {
-				rates[side] = run.Median(full) / 2 / float64(d.nodes[side])
-			}
-		}
 		rows := make([]row, len(figures[way]))
 		for i := range rows {
 			d.label(&rows[i], bytes, figures[way][i].name)
 		}
 		for i, side := range run.Turns(b.o.pairs, 2) {
 			b.Say("%v, %d bytes, %s, pair %d of %d", d, bytes, way, i+1, b.o.pairs)
-			s, err := b.once(d, ctx, side, way, bytes, rates[side])
+			s, err := b.once(d, ctx, side, way, bytes)
 			if err != nil {
 				if ctx.Err() != nil { // the pairs before this one are complete
 					b.keep(rows, i)
 				}
 				return err
-			}
-			if way == load && side == 1 {
-				full = append(full, s.rate)
 			}
 			for k, f := range figures[way] {
 				list := []*[]float64{&rows[k].First, &rows[k].Second}[side]
@@ -248,24 +210,17 @@ func (b *bench) keep(rows []row, complete int) {
 
 // label says what a row is about.
 func (d *duel) label(r *row, bytes int, figure string) {
-	r.Nodes, r.Bytes, r.What, r.Against, r.Figure = d.nodes[0], bytes, d.systems[0].text, d.systems[1].text, figure
-	if d.nodes[1] != d.nodes[0] {
-		r.AgainstNodes = d.nodes[1]
-	}
+	r.Nodes, r.Bytes, r.What, r.Against, r.Figure = d.nodes, bytes, d.systems[0].text, d.systems[1].text, figure
 }
 
 // once runs one side. It tries again with new daemons if no message arrived or the membership changed. On a busy
 // machine, a daemon may not run for longer than the token timeout.
-func (d *duel) once(ctx context.Context, side int, way string, bytes int, rate float64) (sample, error) {
+func (d *duel) once(ctx context.Context, side int, way string, bytes int) (sample, error) {
 	for try := 1; ; try++ {
-		err := d.start(ctx, side)
+		err := d.start(ctx)
 		var s sample
-		if c := d.clusters[side]; err == nil && d.prime && way != idle && c.primed < bytes {
-			c.primed = bytes
-			_, err = d.b.run(ctx, c, d.systems[side].service, load, bytes, 0, primeTime)
-		}
 		if err == nil {
-			s, err = d.b.run(ctx, d.clusters[side], d.systems[side].service, way, bytes, rate, d.time)
+			s, err = d.b.run(ctx, d.clusters[side], d.systems[side].service, way, bytes, d.b.o.time)
 		}
 		if err == nil {
 			return s, nil
@@ -273,7 +228,7 @@ func (d *duel) once(ctx context.Context, side int, way string, bytes int, rate f
 		if c := d.clusters[side]; c != nil {
 			err = run.Explain(err, c.daemons)
 		}
-		err = fmt.Errorf("%s, %d nodes, %d bytes, %s: %w", d.systems[side].text, d.nodes[side], bytes, way, err)
+		err = fmt.Errorf("%s, %d nodes, %d bytes, %s: %w", d.systems[side].text, d.nodes, bytes, way, err)
 		d.stop()
 		if ctx.Err() != nil || try == tries || !errors.Is(err, run.ErrChanged) && !errors.Is(err, errNothing) {
 			return s, err
@@ -283,9 +238,9 @@ func (d *duel) once(ctx context.Context, side int, way string, bytes int, rate f
 }
 
 // run measures a cluster once.
-func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes int, rate float64, length time.Duration) (s sample, err error) {
+func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes int, length time.Duration) (s sample, err error) {
 	senders := c.members
-	order := fmt.Sprintf("pace %s %d %f", service, bytes, rate)
+	var order string
 	switch way {
 	case load:
 		order = fmt.Sprintf("send %s %d %d %d together", service, bytes, window, lead)
@@ -384,7 +339,7 @@ func (b *bench) try(ctx context.Context, s system, n int, rates map[int]float64)
 		return err
 	}
 	for _, bytes := range b.o.bytes {
-		m, err := b.run(ctx, c, s.service, load, bytes, 0, b.o.sweeps)
+		m, err := b.run(ctx, c, s.service, load, bytes, b.o.sweeps)
 		if err != nil {
 			return err
 		}

@@ -25,18 +25,14 @@ func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{ // want: part of the error
 		"-against corosync-udpu":                                "",
 		"-what evensong+safe,evensong+unicast+--window=100":     "",
-		"-against evensong,raw-multicast -measure ping,half":    "",
+		"-against evensong,raw-multicast -measure ping,idle":    "",
 		"-sweep default,window_size=100+netmtu=8000 -time 2s":   "",
 		"-what evensong+loss=0.01 -against evensong -nodes 1,8": "",
-		"-scale -nodes 4,8":                                     "",
 		"-parts rings,groups -daemons 4,128 -runs 1":            "",
 
-		"-scale -nodes 4":                     "-scale: want two numbers of -nodes at least",
-		"-scale -nodes 4,8 -measure ping":     "-scale: the verdict is about deliveries under load; add load to -measure",
-		"-scale -nodes 4,8 -against evensong": "-scale: each of -what is compared with itself; leave -against out",
-		"-against evensong,evensong":          "evensong is there twice",
-		"-what evensong+loss=1":               "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
-		"-against raw-segment+loss=0.1":       `raw-segment+loss=0.1: raw-segment has no option "loss=0.1"`,
+		"-against evensong,evensong":    "evensong is there twice",
+		"-what evensong+loss=1":         "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
+		"-against raw-segment+loss=0.1": `raw-segment+loss=0.1: raw-segment has no option "loss=0.1"`,
 
 		"-what corosync":     "-what corosync: the best of a sweep can only be on the other side",
 		"-against spread":    "spread: want one of",
@@ -77,8 +73,6 @@ func TestReport(t *testing.T) {
 	x := row{Nodes: 4, Bytes: 100, What: "evensong", Against: "corosync-udp", Figure: "messages/s per receiver", First: []float64{300000, 100000, 200000}, Second: []float64{100000, 50000, 100000}}
 	x.ratio()
 	r.Rows = append(r.Rows, x)
-	x.Nodes, x.AgainstNodes = 8, 4
-	r.Verdicts = append(r.Verdicts, deliveries(x, 8, 4))
 	for _, v := range []float64{9, 1, 2} {
 		r.add("idle", v)
 	}
@@ -88,11 +82,9 @@ func TestReport(t *testing.T) {
 			"| 4 | 100 | evensong | corosync-udp | messages/s per receiver | 200 000 | 100 000 | 2.00 | 2.00 to 3.00 (3) |",
 			"| 4 | 100 | corosync-udp | 12 345 |",
 			"| idle | 2.00 | 1.00 to 9.00 (3) |",
-			"| nodes | bytes | first | second | verdict |",
-			"| 8:4 | 100 | evensong | corosync-udp | deliveries/s, 2·T(8)/T(4) | 1 600 000 | 400 000 | 4.00 | 4.00 to 6.00 (3) |",
 		},
-		"text": {"2.00 to 3.00 (3)", "peers c 4/100/evensong:corosync-udp/messages/s-per-receiver=2.00 8:4/100/evensong:corosync-udp/deliveries/s-2·T(8)/T(4)=4.00"},
-		"json": {"\"Median\": 2\n", "\"AgainstNodes\": 4,", "\"Median\": 4\n"},
+		"text": {"2.00 to 3.00 (3)"},
+		"json": {"\"Median\": 2\n"},
 	} {
 		var b bytes.Buffer
 		if err := run.Write(&b, format, &r); err != nil {
@@ -132,11 +124,10 @@ func TestInterrupt(t *testing.T) {
 		not   []string
 	}{
 		{twos, 1, nil, []string{"nodes"}}, // not one pair
-		{twos, 7, []string{" 2.00 to 2.00 (3 of 9 pairs, interrupted)", "messages/s-per-receiver=2.00(3-of-9)",
+		{twos, 7, []string{" 2.00 to 2.00 (3 of 9 pairs, interrupted)",
 			interrupted}, []string{"1350", "raw-segment"}},
 		{twos, 18 + 4, []string{" (9)", "1350", " (2 of 9 pairs, interrupted)", interrupted}, []string{"raw-segment"}},
 		{twos, 4 * 18, []string{" (9)", "1350", "raw-segment"}, []string{"of 9", interrupted}},
-		{[]string{"-scale", "-nodes", "4,8", "-pairs", "3"}, 5, []string{"verdict", "deliveries/s, 2·T(8)/T(4)", " (2 of 3 pairs, interrupted)", interrupted}, nil},
 	} {
 		o, err := parse(c.args...)
 		if err != nil {
@@ -144,7 +135,7 @@ func TestInterrupt(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		runs := 0
-		b := &bench{Bench: &run.Bench{Progress: run.Progress{W: io.Discard}}, o: o, once: func(_ *duel, _ context.Context, side int, _ string, _ int, _ float64) (sample, error) {
+		b := &bench{Bench: &run.Bench{Progress: run.Progress{W: io.Discard}}, o: o, once: func(_ *duel, _ context.Context, side int, _ string, _ int) (sample, error) {
 			if runs++; runs > c.after {
 				cancel()
 				return sample{}, errors.New("a child has ended")

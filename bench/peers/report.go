@@ -5,7 +5,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"evensong/bench/run"
 )
@@ -13,7 +12,6 @@ import (
 // row is one figure of two systems that had turns.
 type row struct {
 	Nodes, Bytes  int
-	AgainstNodes  int `json:",omitempty"` // nodes of the second system, if the number differs
 	What, Against string
 	Figure        string
 	First, Second []float64 // of each pair
@@ -26,22 +24,6 @@ type row struct {
 func (r *row) ratio() {
 	r.Ratio = run.Ratios(r.First, r.Second)
 	r.Median = run.Median(r.Ratio)
-}
-
-// nodes has the nodes of both systems.
-func (r *row) nodes() string {
-	if r.AgainstNodes == 0 {
-		return fmt.Sprint(r.Nodes)
-	}
-	return versus(r.Nodes, r.AgainstNodes)
-}
-
-// versus is one number if both are equal.
-func versus(first, second int) string {
-	if first == second {
-		return fmt.Sprint(first)
-	}
-	return fmt.Sprintf("%d:%d", first, second)
 }
 
 // spread is the range of the ratios.
@@ -70,7 +52,6 @@ type result struct {
 	run.Origin
 	Rows        []row
 	Sweep       []swept  `json:",omitempty"`
-	Verdicts    []row    `json:",omitempty"` // of -scale
 	Figures     []figure `json:",omitempty"`
 	Failed      []string `json:",omitempty"` // measurements that failed
 	Problems    []string `json:",omitempty"` // faults of Evensong that a complete measurement has shown
@@ -95,7 +76,7 @@ func (r *result) empty() bool { return len(r.Rows)+len(r.Sweep)+len(r.Figures) =
 var titles = []string{"nodes", "bytes", "first", "second", "figure", "first", "second", "ratio", "least to most (of)"}
 
 func (r *row) cells() []string {
-	return []string{r.nodes(), fmt.Sprint(r.Bytes), r.What, r.Against, r.Figure, run.Number(run.Median(r.First)), run.Number(run.Median(r.Second)), run.Number(r.Median), r.spread()}
+	return []string{fmt.Sprint(r.Nodes), fmt.Sprint(r.Bytes), r.What, r.Against, r.Figure, run.Number(run.Median(r.First)), run.Number(run.Median(r.Second)), run.Number(r.Median), r.spread()}
 }
 
 // tables returns all tables with content.
@@ -116,13 +97,11 @@ func (r *result) tables() []run.Table {
 		spread := fmt.Sprintf("%s to %s (%d)", least, most, len(f.Values))
 		figures = append(figures, []string{f.What, run.Number(run.Median(f.Values)), spread})
 	}
-	verdicts := slices.Clone(titles)
-	verdicts[4] = "verdict"
 	var tables []run.Table
 	for _, t := range []struct {
 		titles []string
 		rows   run.Table
-	}{{titles, rows(r.Rows)}, {sweepTitles, sweep}, {verdicts, rows(r.Verdicts)}, {figureTitles, figures}} {
+	}{{titles, rows(r.Rows)}, {sweepTitles, sweep}, {figureTitles, figures}} {
 		if len(t.rows) > 0 {
 			tables = append(tables, append(run.Table{t.titles}, t.rows...))
 		}
@@ -160,22 +139,5 @@ func (r *result) Text() string {
 	if r.Interrupted {
 		s += "\n" + interrupted + "\n"
 	}
-	return s + "\n" + r.line() + "\n"
-}
-
-// line has all ratios in one line, so that you can compare two runs.
-func (r *result) line() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "peers %s", r.Commit)
-	for _, list := range [][]row{r.Rows, r.Verdicts} {
-		for i := range list {
-			x := &list[i]
-			figure := strings.ReplaceAll(strings.ReplaceAll(x.Figure, ",", ""), " ", "-")
-			fmt.Fprintf(&b, " %s/%d/%s:%s/%s=%s", x.nodes(), x.Bytes, x.What, x.Against, figure, strings.ReplaceAll(run.Number(x.Median), " ", ""))
-			if x.Wanted > 0 {
-				fmt.Fprintf(&b, "(%d-of-%d)", len(x.Ratio), x.Wanted)
-			}
-		}
-	}
-	return b.String()
+	return s
 }

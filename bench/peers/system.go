@@ -104,7 +104,6 @@ type cluster struct {
 	net              *testcluster.Network
 	dir              string
 	daemons, members []*run.Child
-	primed           int // the largest size that it has carried for primeTime
 }
 
 func address(i int) string { return testcluster.Address(i) }

@@ -35,7 +35,7 @@ func TestMeasurementsReachThePicture(t *testing.T) {
 	files, err := generate(repository, []table{
 		table(changed), "| peaks in MiB | y |\n", "| reads in lease mode, ms | y |\n",
 		"| Mbit/s sent, Raft's leader first | y |\n", "| thousand requests a second, same machine | y |\n",
-		"| µs of CPU time for a request | y |\n",
+		"| µs of CPU time at the called servers | y |\n",
 	})
 	if err != nil || !strings.Contains(files[dataPage], changed) || !strings.Contains(files[picturePath], ">9,876 ms<") {
 		t.Errorf("the manual or the picture lacks the new figure: %v", err)

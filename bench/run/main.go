@@ -26,7 +26,6 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
-	"evensong/internal/cli/load"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
@@ -267,12 +266,5 @@ func Background(ctx context.Context, work func(context.Context) error) (stop fun
 	return sync.OnceValue(func() error {
 		cancel()
 		return <-ended
-	})
-}
-
-// Pace calls send in the background, as [load.Schedule] does.
-func Pace(ctx context.Context, first time.Time, perSecond float64, send func(due time.Time) error) (stop func() error) {
-	return Background(ctx, func(ctx context.Context) error {
-		return load.Schedule(load.Until(ctx.Done()), first, perSecond, send)
 	})
 }

@@ -48,7 +48,7 @@ type Report struct {
 	Received uint64  // messages of all members
 	Own      uint64  // messages of this member
 	Lost     uint64  // only with links that lose messages
-	P50, P99 float64 // microseconds until own messages were back, from the time when each was sent or due
+	P50, P99 float64 // microseconds until own messages were back, from the time when each was sent
 }
 
 // member sends by window in the goroutine that receives, as the members in C do, so that systems are compared fairly.
@@ -57,12 +57,11 @@ type member struct {
 	link  Link
 	me, n int
 	start time.Time
-	stop  func() error // ends the sending by schedule; belongs to the goroutine that answers commands
 
 	mu      sync.Mutex
 	service string
 	alone   bool   // other members do not send, so they do not acknowledge either
-	window  uint64 // zero unless the member sends by window
+	window  uint64 // zero unless the member sends
 	lead    uint64 // messages
 	data    []byte
 
@@ -81,8 +80,6 @@ type member struct {
 //
 //	send SERVICE BYTES WINDOW LEAD ALONE   send with a window: at most WINDOW own messages in flight, and at most LEAD
 //	                                       bytes ahead of the slowest receiver. "alone" means without acknowledgments
-//	pace SERVICE BYTES RATE                send RATE messages per second by schedule. Latencies count from the time
-//	                                       when a message was due
 //	mark                                   reset the measurement
 //	report                                 print a Report as JSON
 //	stop                                   stop sending; the answer comes when all own messages are back
@@ -92,7 +89,7 @@ func Member(ctx context.Context, link Link, args []string, in io.Reader, out io.
 	if err := errors.Join(err1, err2); err != nil {
 		return err
 	}
-	m := &member{link: link, me: me, n: n, start: time.Now(), latency: latency.New(), stop: func() error { return nil }}
+	m := &member{link: link, me: me, n: n, start: time.Now(), latency: latency.New()}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ended := make(chan error, 3)
@@ -141,21 +138,6 @@ func (m *member) command(ctx context.Context, c []string) (answer string, err er
 			m.acked[i] = max(m.acked[i], m.got[m.me]) // all members have the earlier messages
 		}
 		return "sending", m.send(ctx)
-	case len(c) == 4 && c[0] == "pace":
-		bytes, err1 := strconv.Atoi(c[2])
-		rate, err2 := strconv.ParseFloat(c[3], 64)
-		if err := errors.Join(err1, err2); err != nil {
-			return "", err
-		}
-		data := make([]byte, bytes)
-		first := time.Now().Add(load.Offset(float64(m.me+1), rate*float64(m.n))) // members take turns
-		m.stop = Pace(ctx, first, rate, func(due time.Time) error {
-			m.mu.Lock()
-			m.stamp(data, due.Sub(m.start))
-			m.mu.Unlock()
-			return m.link.Send(ctx, c[1], data)
-		})
-		return "sending", nil
 	case len(c) == 1 && c[0] == "mark":
 		m.since, m.received = time.Now(), 0
 		m.latency.Reset()
@@ -171,8 +153,7 @@ func (m *member) command(ctx context.Context, c []string) (answer string, err er
 }
 
 // finish ends the sender, and waits until all own messages are back.
-func (m *member) finish(ctx context.Context) error {
-	err := m.stop()
+func (m *member) finish(ctx context.Context) (err error) {
 	for back := false; err == nil && !back; {
 		err = Pause(ctx, time.Millisecond)
 		m.mu.Lock()

@@ -10,11 +10,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <time.h>
 #include <unistd.h>
 
-// A message says: sender 8, its number 8, when it was sent 8 (or when it was due), and for each member the number of
+// A message says: sender 8, its number 8, when it was sent 8, and for each member the number of
 // the last message that the sender has received from it, 8 each.
 enum { HEADER = 24 + 8 * MAX_MEMBERS, MAX_BYTES = 1 << 20 };
 
@@ -25,9 +24,7 @@ static struct link *way;
 static int me, members;
 
 static bool sending, alone, stopping;
-static uint64_t window, lead; // messages; window 0: by schedule
-static int64_t first_due, interval;
-static uint64_t scheduled;
+static uint64_t window, lead; // messages
 static size_t bytes;
 static char data[MAX_BYTES];
 
@@ -103,16 +100,9 @@ static bool is_awaited(void) {
 	return false;
 }
 
-// send_what_may sends what the window or the schedule allows.
+// send_what_may sends what the window allows.
 static void send_what_may(void) {
 	if (!sending) return;
-	if (window == 0) {
-		for (int64_t due; (due = first_due + (int64_t)scheduled * interval) <= now();) {
-			if (!hand_over(due)) return; // it stays due since then
-			scheduled++;
-		}
-		return;
-	}
 	for (;;) {
 		uint64_t flying = sent - got[me];
 		if (flying >= window || (!alone && sent - slowest() >= lead && (flying > 0 || !is_awaited()))) return;
@@ -145,7 +135,6 @@ void received(const void *d, size_t size) {
 static void command(char *line) {
 	char service[16], word[16];
 	unsigned long b, w, l;
-	double rate;
 	if (sscanf(line, "send %15s %lu %lu %lu %15s", service, &b, &w, &l, word) == 5) {
 		if (b < HEADER || b > MAX_BYTES || w == 0) die(1, "bad command %s", line);
 		bytes = b, lead = l / b > 2 ? l / b : 2, alone = strcmp(word, "alone") == 0;
@@ -154,14 +143,6 @@ static void command(char *line) {
 			if (acked[i] < got[me]) acked[i] = got[me]; // all from before has been received by now
 		sending = true;
 		last = now();
-		puts("sending");
-	} else if (sscanf(line, "pace %15s %lu %lf", service, &b, &rate) == 3) {
-		if (b < HEADER || b > MAX_BYTES || rate <= 0) die(1, "bad command %s", line);
-		bytes = b, window = 0, scheduled = 0, interval = 1e9 / rate;
-		if (interval == 0) interval = 1;
-		last = now();
-		first_due = last + interval * (me + 1) / members;
-		sending = true;
 		puts("sending");
 	} else if (strcmp(line, "mark") == 0) {
 		since = now(), count = own = lost = 0;
@@ -198,25 +179,19 @@ static bool commands(void) {
 
 int load(struct link *l, int m, int n) {
 	way = l, me = m, members = n;
-	prctl(PR_SET_TIMERSLACK, 1UL); // due means due, as for our own members: by default the kernel may wake 50 us late
 	puts("ready");
 	fflush(stdout);
 	struct pollfd fds[2] = {{.fd = 0, .events = POLLIN}, {.fd = l->fd, .events = POLLIN}};
 	for (;;) {
-		// Wait for a message or a command; for the next time that something is due; a moment, if the link took nothing.
-		int64_t t = now(), wait = 1000000000;
-		if (sending && window == 0) {
-			int64_t due = first_due + (int64_t)scheduled * interval - t;
-			if (due < wait) wait = due;
-		}
+		// Wait for a message or a command; a moment, if the link took nothing.
+		int64_t wait = 1000000000;
 		if (way->lossy && (sending || stopping) && wait > lossy_silence) wait = lossy_silence;
 		if (refused) wait = 200000;
-		if (wait < 0) wait = 0;
 		struct timespec timeout = {wait / 1000000000, wait % 1000000000};
 		if (ppoll(fds, 2, &timeout, NULL) < 0 && errno != EINTR) die(1, "poll: %s", strerror(errno));
 		if (fds[0].revents && !commands()) return 0;
 		if (fds[1].revents) way->receive();
-		t = now();
+		int64_t t = now();
 		if (way->lossy && t - last > lossy_silence) { // what is under way is lost
 			got[me] = sent;
 			for (int i = 0; i < members; i++) acked[i] = sent;
@@ -228,7 +203,7 @@ int load(struct link *l, int m, int n) {
 			puts("stopped");
 			fflush(stdout);
 		}
-		if ((stopping || (sending && window != 0)) && t - last > silence)
+		if ((stopping || sending) && t - last > silence)
 			die(1, "stuck: %llu messages sent, %llu of them received, nothing arrives", (unsigned long long)sent, (unsigned long long)got[me]);
 	}
 }
