@@ -238,7 +238,8 @@ func (d *duel) once(ctx context.Context, side int, way string, bytes int) (sampl
 }
 
 // run measures a cluster once.
-func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes int, length time.Duration) (s sample, err error) {
+func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes int, length time.Duration) (
+	s sample, err error) {
 	senders := c.members
 	var order string
 	switch way {

@@ -135,13 +135,14 @@ func TestInterrupt(t *testing.T) {
 		}
 		ctx, cancel := context.WithCancel(t.Context())
 		runs := 0
-		b := &bench{Bench: &run.Bench{Progress: run.Progress{W: io.Discard}}, o: o, once: func(_ *duel, _ context.Context, side int, _ string, _ int) (sample, error) {
+		b := &bench{Bench: &run.Bench{Progress: run.Progress{W: io.Discard}}, o: o}
+		b.once = func(_ *duel, _ context.Context, side int, _ string, _ int) (sample, error) {
 			if runs++; runs > c.after {
 				cancel()
 				return sample{}, errors.New("a child has ended")
 			}
 			return sample{rate: float64(200 / (1 + side))}, nil
-		}}
+		}
 		var out bytes.Buffer
 		r, err := b.end(ctx, b.all(ctx))
 		if r != nil {

@@ -76,7 +76,8 @@ func (r *result) empty() bool { return len(r.Rows)+len(r.Sweep)+len(r.Figures) =
 var titles = []string{"nodes", "bytes", "first", "second", "figure", "first", "second", "ratio", "least to most (of)"}
 
 func (r *row) cells() []string {
-	return []string{fmt.Sprint(r.Nodes), fmt.Sprint(r.Bytes), r.What, r.Against, r.Figure, run.Number(run.Median(r.First)), run.Number(run.Median(r.Second)), run.Number(r.Median), r.spread()}
+	return []string{fmt.Sprint(r.Nodes), fmt.Sprint(r.Bytes), r.What, r.Against, r.Figure,
+		run.Number(run.Median(r.First)), run.Number(run.Median(r.Second)), run.Number(r.Median), r.spread()}
 }
 
 // tables returns all tables with content.

@@ -108,8 +108,8 @@ func TestMember(t *testing.T) {
 		}
 	}
 	want("", "ready")
-	for _, order := range []string{"send agreed 100 20 10000 together", "send agreed 100 20 500 together", "send agreed 100 20 10 together"} {
-		want(order, "sending")
+	for _, order := range []string{"100 20 10000", "100 20 500", "100 20 10"} {
+		want("send agreed "+order+" together", "sending")
 		want("mark", "marked")
 		for i := range members {
 			for {
