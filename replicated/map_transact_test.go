@@ -53,7 +53,7 @@ func TestTransact(t *testing.T) {
 		if err := transfer(ctx, accounts, "ada", "ben", 30); err != nil {
 			t.Error(err)
 		}
-		if err := transfer(ctx, accounts, "ada", "ben", 100); err != errFunds {
+		if err := transfer(ctx, accounts, "ada", "ben", 100); err != errFunds { //nolint:errorlint // it is not wrapped
 			t.Error(err)
 		}
 		if err := transfer(ctx, accounts, "ada", "ada", 50); err != nil {
@@ -156,7 +156,7 @@ func TestTransactRepeats(t *testing.T) {
 				}
 				return nil
 			})
-			if err != nil && (end != "refuse" || err != no) || runs != 3 {
+			if err != nil && (end != "refuse" || err != no) || runs != 3 { //nolint:errorlint // it is not wrapped
 				t.Errorf("%s: %v after %d runs", end, err, runs)
 			}
 			if now, _ := m.Peek("a"); now != last {
@@ -194,13 +194,13 @@ func TestTransactMistakes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.Put(ctx, "a", 1)
+		must(t, m.Put(ctx, "a", 1))
 		var kept *Tx
 		for want, f := range map[string]func(tx *Tx){
-			`get "x" in map "texts": decode int`:            func(tx *Tx) { texts.In(tx).Get("x") },
+			`get "x" in map "texts": decode int`:            func(tx *Tx) { _, _ = texts.In(tx).Get("x") },
 			`put "f" into map "functions": json`:            func(tx *Tx) { functions.In(tx).Put("f", func() {}) },
 			`delete "" from map "m": the key "" is empty`:   func(tx *Tx) { m.In(tx).Delete("") },
-			`transaction: map "m" belongs to another space`: func(tx *Tx) { elsewhere.In(tx).Get("a") },
+			`transaction: map "m" belongs to another space`: func(tx *Tx) { _, _ = elsewhere.In(tx).Get("a") },
 			`transaction: counter "": the name is empty`:    func(tx *Tx) { s.Counter("").In(tx).Add(1) },
 			`transaction: an object of another kind has`:    func(tx *Tx) { s.Counter("m").In(tx).Add(1) },
 			`transaction: it writes 1002 keys; use at most`: func(tx *Tx) {
@@ -210,7 +210,7 @@ func TestTransactMistakes(t *testing.T) {
 			},
 			`transaction: it reads 1001 keys; use at most 1000`: func(tx *Tx) {
 				for i := range 1001 {
-					m.In(tx).Get(fmt.Sprint(i))
+					_, _ = m.In(tx).Get(fmt.Sprint(i))
 				}
 			},
 			`bytes; use at most 1048`: func(tx *Tx) {

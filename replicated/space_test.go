@@ -70,7 +70,7 @@ func TestMap(t *testing.T) {
 		c := newCluster(t, 1)
 		s := c.open()
 		m, ctx := openLimits(t, s), t.Context()
-		if _, err := m.Peek("eu"); err != ErrNotFound {
+		if _, err := m.Peek("eu"); err != ErrNotFound { //nolint:errorlint // Peek does not wrap it
 			t.Error(err)
 		}
 		_, err := m.Get(ctx, "eu")
@@ -215,7 +215,7 @@ func TestMistakes(t *testing.T) {
 		if err := m.Put(ctx, "eu", limit{1}); err != nil {
 			t.Fatal(err)
 		}
-		s.Counter("visits").Add(ctx, 1)
+		must(t, second(s.Counter("visits").Add(ctx, 1)))
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
 		_, counterAsMap := OpenMap[limit](ctx, s, "visits")

@@ -81,7 +81,7 @@ func openNotes(t *testing.T, s *space) *object[*notes, note, int] {
 	t.Helper()
 	o, err := openMachine(t.Context(), s, "notes", newNotes)
 	if err != nil {
-		t.Fatal(err)
+		t.Fatalf("LOST: %v", err)
 	}
 	return o
 }
