@@ -19,10 +19,10 @@ import (
 )
 
 const (
-	// logBytes holds about 16 operations, so the stores soon have the only copy of each.
+	// logBytes holds about 8 operations, so the stores soon have the only copy of each.
 	logBytes = 16 << 10
 	// writePause is the longest time between two writes of a member, and callTime limits a write.
-	writePause, callTime = time.Second, 8 * time.Second
+	writePause, callTime = 2 * time.Second, 8 * time.Second
 )
 
 // An entry is an operation, which appends its ID to the list in each store.
@@ -31,7 +31,7 @@ type entry struct {
 	Padding string
 }
 
-var padding = strings.Repeat("x", 1000)
+var padding = strings.Repeat("x", 2000)
 
 type database = replicated.DiskObject[entry, int]
 
@@ -150,8 +150,8 @@ func (o *operator) end(m *member, isKill bool) {
 	m.run = nil
 	defer r.kill()
 	if isKill {
-		r.kill()
 		m.Crash()
+		r.kill()
 	}
 	m.Resume()
 	r.stop()

@@ -49,21 +49,27 @@ func (s *Scenario) Operate(steps int) {
 	s.launch, s.KillPrograms = o.launch, o.kill
 	// The size of the database decides how long a transfer takes.
 	o.times = Times{Sync: s.UpTo(100 * time.Millisecond), Copy: []time.Duration{1, 5, 20}[s.Rand.IntN(3)] * time.Second}
-	for range []int{1, 3, 3, 3}[s.Rand.IntN(4)] {
+	for range []int{1, 3, 3, 3, 3, 5}[s.Rand.IntN(6)] {
 		o.install()
 	}
 	s.Heal()
 	s.Require(o.awaitService(), "LIVE", "the new cluster does not serve")
 	time.Sleep(15 * time.Second / time.Duration(len(o.members))) // until the daemons have trimmed the log
 	o.backUp()
-	// Each run omits some kinds of steps, which makes long sequences of the others more likely.
+	// Each run omits some kinds of steps, which makes long sequences of the others more likely. Every other run has no
+	// planned tasks.
 	isOmitted := map[string]bool{}
-	for _, step := range o.steps() {
-		isOmitted[step.name] = s.Rand.IntN(3) == 0
+	for _, x := range o.tasks() {
+		isOmitted[x.name] = s.Seed%2 == 0 || s.Rand.IntN(3) == 0
+	}
+	for _, x := range o.incidents() {
+		isOmitted[x.name] = s.Rand.IntN(5) == 0
 	}
 	isStuck := false
 	for i := 0; i < steps && !isStuck; i++ {
-		possible := slices.DeleteFunc(o.steps(), func(x step) bool { return !x.applies || isOmitted[x.name] })
+		possible := slices.DeleteFunc(append(o.tasks(), o.incidents()...), func(x step) bool {
+			return !x.applies || isOmitted[x.name]
+		})
 		if len(possible) == 0 {
 			break
 		}
@@ -73,10 +79,10 @@ func (s *Scenario) Operate(steps int) {
 	o.conclude(isStuck)
 }
 
-// steps is the table of steps. The manual allows planned changes only while all voters are complete.
-func (o *operator) steps() []step {
-	n, running := len(o.members), len(o.running())
-	isWhole := running == n
+// tasks is the table of planned steps. The manual allows them only while all voters run.
+func (o *operator) tasks() []step {
+	n := len(o.members)
+	isWhole := len(o.running()) == n
 	return []step{
 		{"add a member", isWhole && n < mostMembers, o.planned(1, func(*member) bool { return o.add() })},
 		{"remove members", isWhole && n > 1, o.planned(n-1, o.remove)},
@@ -86,6 +92,14 @@ func (o *operator) steps() []step {
 		{"restart members", isWhole, o.planned(n, o.restart)},
 		{"back up", isWhole, o.backUp},
 		{"roll back", isWhole && o.backup != nil, o.rollBack},
+	}
+}
+
+// incidents is the table of steps that bad luck begins.
+func (o *operator) incidents() []step {
+	n, running := len(o.members), len(o.running())
+	isWhole := running == n
+	return []step{
 		{"storm", isWhole, o.storm},
 		{"a host goes to repair", isWhole && n >= 3, o.sendAway},
 		{"a host returns", !isWhole, o.takeBack},

@@ -6,7 +6,7 @@
 //
 //	scenario.go  the run, its violations and waits    cluster.go  the daemons, and programs' connections
 //	faults.go    the table of faults                  store.go    a store that loses unsynced commits
-//	operator.go  the steps of an operator             member.go   the embedded members that it operates
+//	operator*.go the operator, its tasks and incidents  member.go   the embedded members that it operates
 //	ledger.go    the checker of acknowledged operations
 package scenario
 
