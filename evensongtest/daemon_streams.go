@@ -28,6 +28,7 @@ type carrier struct {
 // newCarrier opens the port of a process that starts.
 func newCarrier(d *daemon) *carrier {
 	l, _ := d.ListenForDaemon(port) // no program gets this port
+	l.Resets = true
 	k := &carrier{d: d}
 	k.port = streams.NewPort(streams.Config{Dial: l.DialAsDaemon, Addr: d.Addr})
 	k.ring = k.port.Carry(streams.RingConfig{QueueBytes: streamQueueBytes, Wake: k.wake, Stats: new(transport.Stats)})

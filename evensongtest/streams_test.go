@@ -201,6 +201,7 @@ func TestStreamsReset(t *testing.T) {
 		c := Start(t, "a", "b")
 		var dialer *network.Listener
 		c.inject(func(d *daemon) { dialer, _ = d.ListenForDaemon(4900) }, c.daemons[0])
+		dialer.Resets = true
 		out, in := connectPair(t, dialer, c.Streams("b", 4901))
 		c.Partition("a")
 		sendRandom(out, 100)

@@ -99,7 +99,7 @@ func (s *stream) Write(b []byte) (written int, err error) {
 	}
 }
 
-// Close implements [net.Conn]. The other end still receives all bytes that a program has written. A daemon resets its
+// Close implements [net.Conn]. The other end still receives all written bytes, unless the owner resets its
 // connections, which discards the bytes that are not under way.
 func (s *stream) Close() error {
 	s.n.Lock()
@@ -117,7 +117,7 @@ func (s *stream) close() {
 	}
 	s.MarkClosed()
 	s.n.open = slices.DeleteFunc(s.n.open, func(o *stream) bool { return o == s })
-	if !s.isOfDaemon {
+	if !s.Resets && !s.hasExited {
 		s.out.schedule()
 	} else if !s.isReset {
 		s.isReset = true

@@ -27,6 +27,8 @@ type owner struct {
 	machine    *Machine
 	isOfDaemon bool // otherwise it is a program
 	hasExited  bool
+	// Resets makes Close reset a connection, as a daemon does with those of its ring.
+	Resets bool
 }
 
 // isPaused reports whether the process can neither dial, write nor close. Its reads continue, because they stand for
