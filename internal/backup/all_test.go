@@ -125,6 +125,10 @@ func TestAllUnderLoad(t *testing.T) {
 	}
 	warm.Wait()
 	files := []string{exportAll(t, s), exportAll(t, s), exportAll(t, s)}
+	x, err := ExportAll(t.Context(), s, ExportOptions{}, io.Discard)
+	if err != nil || x.Contents() != "6 entries and 3 state machines" || x.Spaces != len(names) {
+		t.Errorf("the export has %s of %d spaces: %v", x.Contents(), x.Spaces, err)
+	}
 	stop()
 	running.Wait()
 
