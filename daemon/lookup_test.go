@@ -58,7 +58,6 @@ func TestFirstRingWaitsForLookup(t *testing.T) {
 		t.Run(row.hosts, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rig := testrig.New(t)
-				rig.Network.Latency = 50 * time.Microsecond
 				a := startOn(t.Context(), t, rig, Config{
 					Name: "a", Bind: netip.MustParseAddrPort("127.0.0.1:4803"), PeerHosts: []string{"127.0.0.2"},
 				})

@@ -5,7 +5,6 @@ package daemon
 import (
 	"errors"
 	"fmt"
-	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -143,9 +142,10 @@ func TestRecoverSecondHost(t *testing.T) {
 		wantError(t, s.members["b"].Recover(ctx, Recovery{}), "set either From")
 
 		// A member that has just started is alone, although its cluster works.
-		s.rig.Network.SetDrop(func(_, _ netip.AddrPort) bool { return true })
+		second := s.rig.Host(letterAddr('b'))
+		second.SetPart(1)
 		b := s.start("b", "ab")
-		time.AfterFunc(2*time.Second, func() { s.rig.Network.SetDrop(nil) })
+		time.AfterFunc(2*time.Second, func() { second.SetPart(0) })
 		err := b.Recover(ctx, Recovery{From: "b"})
 		if !errors.Is(err, ErrNothingToRecover) {
 			t.Fatalf("SPLIT: beside a running voter: %v", err)

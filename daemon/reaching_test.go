@@ -5,14 +5,28 @@ package daemon
 import (
 	"net/netip"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"evensong/internal/proto/membership"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testrig"
 )
+
+// loseAfterFirst lets a host send one more packet to other hosts, and drops the following ones for some time.
+func loseAfterFirst(rig *testrig.Rig, at netip.AddrPort, d time.Duration) {
+	h, began, sent := rig.Host(at), time.Now(), 0
+	h.Locked(func() {
+		h.Drops = func(_, to *network.Machine) bool {
+			if to == h.Machine {
+				return false
+			}
+			sent++
+			return sent > 1 && time.Since(began) < d
+		}
+	})
+}
 
 // START: a peer counts from the first datagram of the key's handshake. It counts while it is heard, up to the bound.
 func TestGroupsWaitForHeardPeer(t *testing.T) {
@@ -31,14 +45,10 @@ func TestGroupsWaitForHeardPeer(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rig := testrig.New(t)
-				rig.Network.Latency = 50 * time.Microsecond
 				cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
 				firstMembers(t, startOn(t.Context(), t, rig, cfg))
 				began := time.Now()
-				var sent atomic.Int64
-				rig.Network.SetDrop(func(from, to netip.AddrPort) bool {
-					return from == row.lostFrom && to != from && sent.Add(1) > 1 && time.Since(began) < row.lostFor
-				})
+				loseAfterFirst(rig, row.lostFrom, row.lostFor)
 				cfg.Name, cfg.Bind = "b", addrB
 				first := firstMembers(t, startOn(t.Context(), t, rig, cfg))
 				if took := time.Since(began); len(first) != row.members || took < row.least || took > row.most {
@@ -84,11 +94,9 @@ func TestStopDuringWaitServesNoJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		addrA, addrB := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.2:4803")
 		rig := testrig.New(t)
-		rig.Network.Latency = 50 * time.Microsecond
 		cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
 		firstMembers(t, startOn(t.Context(), t, rig, cfg))
-		var sent atomic.Int64
-		rig.Network.SetDrop(func(from, to netip.AddrPort) bool { return from == addrB && to != from && sent.Add(1) > 1 })
+		loseAfterFirst(rig, addrB, time.Hour)
 		cfg.Name, cfg.Bind = "b", addrB
 		d := startOn(t.Context(), t, rig, cfg)
 		c, err := d.Dial(t.Context())

@@ -60,10 +60,9 @@ func (c *trio) startAll(ctx context.Context) (a, b *Daemon) {
 
 // pause cuts a member off for some time.
 func (c *trio) pause(name string, d time.Duration) {
-	c.rig.Network.SetDrop(func(from, to netip.AddrPort) bool {
-		return (from == trioAddr(name)) != (to == trioAddr(name))
-	})
-	time.AfterFunc(d, func() { c.rig.Network.SetDrop(nil) })
+	h := c.rig.Host(trioAddr(name))
+	h.SetPart(1)
+	time.AfterFunc(d, func() { h.SetPart(0) })
 }
 
 // openAsSocket opens a space that the daemon does not track, like a space that connects through a socket.

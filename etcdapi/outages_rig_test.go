@@ -12,8 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -24,89 +22,22 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/setup"
-	"evensong/internal/server/wal"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testrig"
 )
 
-// A diskFault is the behavior of a faultyDisk.
-type diskFault int32
-
-const (
-	diskWorks diskFault = iota
-	diskHangs
-	diskFails
-	diskFull
-	diskNearlyFull
-	diskCrawls // each sync takes crawlTime
-	diskNarrow // it writes 1 MB a second
-)
-
 const crawlTime = 12 * time.Second
 
-// A faultyDisk is the volume of a daemon's data.
-type faultyDisk struct {
-	disk.Volume
-	fault    atomic.Int32
-	unsynced atomic.Int64 // bytes
-}
-
-func (d *faultyDisk) has(f diskFault) bool { return diskFault(d.fault.Load()) == f }
-
-func (d *faultyDisk) Space() (free, size int64) {
-	if d.has(diskFull) || d.has(diskNearlyFull) {
-		return 1 << 20, 1 << 30
-	}
-	return 400 << 20, 1 << 30
-}
-
-type faultyDir struct {
-	wal.Dir
-	disk *faultyDisk
-}
-
-func (d faultyDir) Create(name string) (wal.File, error) {
-	f, err := d.Dir.Create(name)
-	return faultyFile{f, d.disk}, err
-}
-
-func (d faultyDir) Append(name string) (wal.File, error) {
-	f, err := d.Dir.Append(name)
-	return faultyFile{f, d.disk}, err
-}
-
-type faultyFile struct {
-	wal.File
-	disk *faultyDisk
-}
-
-func (f faultyFile) Write(b []byte) (int, error) {
-	f.disk.unsynced.Add(int64(len(b)))
-	return f.File.Write(b)
-}
-
-func (f faultyFile) WriteAt(b []byte, offset int64) (int, error) {
-	f.disk.unsynced.Add(int64(len(bytes.TrimRight(b, string(b[max(len(b)-1, 0):]))))) // without the filler
-	return f.File.WriteAt(b, offset)
-}
-
-func (f faultyFile) Sync() error {
-	for f.disk.has(diskHangs) {
-		time.Sleep(time.Second)
-	}
-	unsynced := f.disk.unsynced.Swap(0)
-	switch {
-	case f.disk.has(diskNarrow):
-		time.Sleep(time.Duration(unsynced) * time.Microsecond)
-	case f.disk.has(diskFails):
-		return syscall.EIO
-	case f.disk.has(diskFull):
-		return syscall.ENOSPC
-	case f.disk.has(diskCrawls):
-		time.Sleep(crawlTime)
-	}
-	return nil
-}
+var (
+	diskWorks      = network.DiskFaults{}
+	diskHangs      = network.DiskFaults{HungDisk: true}
+	diskFails      = network.DiskFaults{FailingDisk: true}
+	diskFull       = network.DiskFaults{FullDisk: true}
+	diskNearlyFull = network.DiskFaults{NearlyFullDisk: true}
+	diskCrawls     = network.DiskFaults{SlowDisk: crawlTime}
+	diskNarrow     = network.DiskFaults{DiskByteTime: time.Microsecond}
+)
 
 // A trio is a cluster in virtual time. Its daemons are a, b and c, and a string such as "ab" lists some of them.
 type trio struct {
@@ -114,11 +45,10 @@ type trio struct {
 	fixture *testdaemon.Fixture
 	dir     string
 	rigs    map[rune]*rig
-	disks   map[rune]*faultyDisk
 }
 
 func newTrio(t *testing.T) *trio {
-	return &trio{t, testdaemon.New(t), t.TempDir(), map[rune]*rig{}, map[rune]*faultyDisk{}}
+	return &trio{t, testdaemon.New(t), t.TempDir(), map[rune]*rig{}}
 }
 
 func trioAddr(name rune) netip.AddrPort {
@@ -129,7 +59,6 @@ func trioAddr(name rune) netip.AddrPort {
 func (s *trio) start(names string, changes ...func(*daemon.Config)) {
 	for _, name := range names {
 		l := newMemoryListener()
-		d := &faultyDisk{}
 		defaults := func(c *daemon.Config) {
 			c.Name = string(name)
 			c.Cluster = "trio"
@@ -144,15 +73,9 @@ func (s *trio) start(names string, changes ...func(*daemon.Config)) {
 		r := &rig{t: s.t, connect: l.dial}
 		r.start(s.fixture, []func(*daemon.Config){defaults}, testrig.NewCluster, func(c *setup.Config) {
 			c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
-			c.EditDisk = func(files *disk.Config) {
-				d.Volume = files.Volume
-				files.Volume = d
-				files.Files = faultyDir{files.Files, d}
-			}
 		})
-		s.t.Cleanup(func() { d.fault.Store(int32(diskWorks)) })
+		s.t.Cleanup(func() { s.setDisks(string(name), diskWorks) })
 		s.rigs[name] = r
-		s.disks[name] = d
 	}
 }
 
@@ -179,9 +102,10 @@ func (s *trio) wipe(names string) {
 	}
 }
 
-func (s *trio) setDisks(names string, f diskFault) {
+func (s *trio) setDisks(names string, f network.DiskFaults) {
 	for _, name := range names {
-		s.disks[name].fault.Store(int32(f))
+		h := s.fixture.Host(trioAddr(name))
+		h.Locked(func() { h.DiskFaults = f })
 	}
 }
 

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/cli/doctor"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/data"
+	"evensong/internal/sim/network"
 	"evensong/internal/testing/testlong"
 )
 
@@ -55,14 +56,9 @@ var outages = []outage{{
 	repair: func(s *trio) { s.start("bc") },
 	text:   "start b, c", alerts: []string{"UpdatesWait"}, failing: withoutCommits,
 }, {
-	name: "network partition",
-	cause: func(s *trio) {
-		s.run("abc")
-		s.fixture.Network.SetDrop(func(from, to netip.AddrPort) bool {
-			return (from == trioAddr('a')) != (to == trioAddr('a'))
-		})
-	},
-	repair: func(s *trio) { s.fixture.Network.SetDrop(nil) },
+	name:   "network partition",
+	cause:  func(s *trio) { s.run("abc"); s.fixture.Host(trioAddr('a')).SetPart(1) },
+	repair: func(s *trio) { s.fixture.Host(trioAddr('a')).SetPart(0) },
 	text:   "cut off", alerts: []string{"UpdatesWait"}, failing: withoutCommits,
 }, {
 	name: "hung disks", cause: breakDisks("abc", diskHangs), repair: repairDisks,
@@ -182,7 +178,7 @@ func votersB(c *daemon.Config) {
 	}
 }
 
-func breakDisks(names string, f diskFault) func(*trio) {
+func breakDisks(names string, f network.DiskFaults) func(*trio) {
 	return func(s *trio) {
 		s.run("abc")
 		s.setDisks(names, f)
@@ -277,8 +273,8 @@ func (s *trio) wantProbes(failing []string) {
 		s.t.Errorf("Status.Complete is %v", st.Complete)
 	}
 	for _, v := range st.Voters {
-		d := s.disks[rune(v.Name[0])]
-		if v.Complete && !d.has(diskWorks) && !d.has(diskNearlyFull) {
+		d := s.fixture.Host(trioAddr(rune(v.Name[0]))).DiskFaults
+		if v.Complete && d != diskWorks && d != diskNearlyFull {
 			s.t.Errorf("voter %s is complete, although it cannot write", v.Name)
 		}
 	}

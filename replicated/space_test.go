@@ -408,7 +408,7 @@ func TestForgotten(t *testing.T) {
 			_, err := n.Add(t.Context(), 1)
 			done <- err
 		}()
-		synctest.Wait()
+		time.Sleep(10 * time.Millisecond) // the update commits
 		c.Forget(registered)
 		c.Cut(0)
 		if err := <-done; !errors.Is(err, ErrUnknown) {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/netip"
 	"sync"
-	"time"
 
 	"evensong/internal/proto/packet"
 )
@@ -17,10 +16,6 @@ const memQueue = 4096
 
 // Mem is a network inside the process. Its zero value is ready. Methods may be called concurrently.
 type Mem struct {
-	// Latency is the time that a receiver spends on each datagram. Set it before Open. Without it, virtual time stands
-	// still while a token circles, so a ring that waits for a timer never continues.
-	Latency time.Duration
-
 	mu        sync.RWMutex
 	endpoints map[netip.AddrPort]*MemConn
 	drop      func(from, to netip.AddrPort) bool
@@ -91,7 +86,6 @@ func (c *MemConn) Sources() []Source { return []Source{c} }
 func (c *MemConn) Receive(b []byte) (int, netip.AddrPort, error) {
 	select {
 	case d := <-c.in:
-		time.Sleep(c.net.Latency)
 		n := copy(b, d.Bytes)
 		c.stats.ReceiveCalls.Add(1)
 		c.stats.DatagramsIn.Add(1)

@@ -21,8 +21,18 @@ type Faults struct {
 	In, Out Lane                         // of the packets to and from this machine
 	Uplink  *Lane                        // shared by the machines of a site, for packets to other sites
 
+	DiskFaults
+}
+
+// DiskFaults are the faults of a machine's disk. Only package rig has those after FullDisk.
+type DiskFaults struct {
 	SlowDisk time.Duration // added to each write
 	FullDisk bool
+
+	DiskByteTime   time.Duration // added to a sync for each byte
+	NearlyFullDisk bool          // writes succeed, but the daemon measures little free space
+	HungDisk       bool          // a sync waits for the end of the fault
+	FailingDisk    bool          // a sync fails with EIO
 }
 
 // WriteTime returns how long a write to disk takes.

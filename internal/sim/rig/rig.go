@@ -116,6 +116,9 @@ func (h *Host) Locked(do func()) {
 	do()
 }
 
+// SetPart moves the host to a part of the network. All hosts begin in part 0.
+func (h *Host) SetPart(part int) { h.Locked(func() { h.Part = part }) }
+
 // Daemon returns the daemon of the host, or nil if none runs.
 func (h *Host) Daemon() (daemon *host.Host) {
 	h.Net.Lock()

@@ -3,6 +3,7 @@
 package rig
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"evensong/internal/server/disk"
 	"evensong/internal/server/wal"
+	"evensong/internal/sim/network"
 )
 
 // diskBytes is the size of each disk.
@@ -18,9 +20,9 @@ const diskBytes = 1 << 40
 
 var errCrashed = errors.New("the daemon has crashed")
 
-// A volume stands between one run of a daemon and the real files of its log. It has the faults SlowDisk and FullDisk of
-// the host. Writes wait in memory until a sync, which takes virtual time, so that a power failure can lose them. Changes
-// of names, and the small files of the state directory, are durable at once.
+// A volume stands between one run of a daemon and the real files of its log. It has the DiskFaults of the host.
+// Writes wait in memory until a sync, which takes virtual time, so that a power failure can lose them. Changes of
+// names, and the small files of the state directory, are durable at once.
 //
 // The mutex of the network guards it.
 type volume struct {
@@ -49,13 +51,26 @@ func (v *volume) change(do func() error) error {
 	return do()
 }
 
-// await waits for the disk.
-func (v *volume) await() {
-	var took time.Duration
-	v.host.Locked(func() { took = v.host.WriteTime() })
-	select {
-	case <-time.After(took):
-	case <-v.dead:
+// await waits until the disk has written some bytes, and returns its error.
+func (v *volume) await(written int) error {
+	for {
+		var faults network.Faults
+		v.host.Locked(func() { faults = v.host.Faults })
+		took := faults.WriteTime() + time.Duration(written)*faults.DiskByteTime
+		if faults.HungDisk {
+			took = time.Second
+		}
+		select {
+		case <-time.After(took):
+		case <-v.dead:
+			return errCrashed
+		}
+		if faults.FailingDisk {
+			return syscall.EIO
+		}
+		if !faults.HungDisk {
+			return nil
+		}
 	}
 }
 
@@ -109,9 +124,10 @@ func (v *volume) Sync() error {
 
 // A file implements [wal.File].
 type file struct {
-	volume  *volume
-	real    wal.File
-	pending []func() error // writes since the last sync
+	volume   *volume
+	real     wal.File
+	pending  []func() error // writes since the last sync
+	unsynced int            // their bytes, without the filler that pads a block
 }
 
 // write queues a write of some bytes.
@@ -121,6 +137,7 @@ func (f *file) write(b []byte, write func([]byte) (int, error)) (n int, err erro
 			return syscall.ENOSPC
 		}
 		n, b = len(b), slices.Clone(b)
+		f.unsynced += len(bytes.TrimRight(b, string(b[max(n-1, 0):])))
 		f.pending = append(f.pending, func() error {
 			_, err := write(b)
 			return err
@@ -134,7 +151,7 @@ func (f *file) flush() (err error) {
 	for _, write := range f.pending {
 		err = errors.Join(err, write())
 	}
-	f.pending = nil
+	f.pending, f.unsynced = nil, 0
 	return err
 }
 
@@ -150,7 +167,11 @@ func (f *file) Truncate(size int64) error {
 }
 
 func (f *file) Sync() error {
-	f.volume.await()
+	var written int
+	f.volume.host.Locked(func() { written = f.unsynced })
+	if err := f.volume.await(written); err != nil {
+		return err
+	}
 	return f.volume.change(f.flush)
 }
 
@@ -174,15 +195,18 @@ func (s *space) Space() (free, size int64) {
 	if s.host.FullDisk {
 		return 0, diskBytes
 	}
+	if s.host.NearlyFullDisk {
+		return 1 << 20, diskBytes
+	}
 	return diskBytes / 2, diskBytes
 }
 
 func (s *space) Reserve() int64 { return s.reserve }
 
-func (s *space) SetReserve(bytes int64) error {
-	if free, _ := s.Space(); free == 0 && bytes > s.reserve {
+func (s *space) SetReserve(size int64) error {
+	if free, _ := s.Space(); free == 0 && size > s.reserve {
 		return syscall.ENOSPC
 	}
-	s.reserve = bytes
+	s.reserve = size
 	return nil
 }

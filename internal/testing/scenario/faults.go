@@ -109,7 +109,7 @@ func (s *Scenario) Storm(faults int, kinds Kinds) {
 func (s *Scenario) Heal() {
 	s.Partition()
 	for _, h := range s.Hosts {
-		h.Locked(func() { h.Drops, h.SlowDisk, h.FullDisk = nil, 0, false })
+		h.Locked(func() { h.Drops, h.DiskFaults = nil, network.DiskFaults{} })
 	}
 	s.startHosts(s.Hosts...)
 }
@@ -119,7 +119,7 @@ func (s *Scenario) Partition(alone ...*rig.Host) {
 	var names []string
 	for _, h := range s.Hosts {
 		part := slices.Index(alone, h) + 1
-		h.Locked(func() { h.Part = part })
+		h.SetPart(part)
 		if part > 0 {
 			names = append(names, h.Name)
 			s.Count("partition")

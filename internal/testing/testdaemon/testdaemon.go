@@ -48,7 +48,7 @@ func (f *Fixture) Start(cfg daemon.Config, edits ...testrig.Edit) *daemon.Daemon
 	cfg.Bind = cmp.Or(cfg.Bind, anyPort)
 	cfg.TokenTimeout = cmp.Or(cfg.TokenTimeout, f.TokenTimeout)
 	cfg.DataInMemory = cfg.DataInMemory || cfg.StateDir == ""
-	if cfg.Listen == nil && f.Network == nil {
+	if cfg.Listen == nil && f.Virtual == nil {
 		cfg.Listen = []netip.AddrPort{anyPort}
 	}
 	return f.StartLoaded(cfg, edits...)
@@ -70,7 +70,7 @@ func (f *Fixture) StartAll(names []string, set func(*daemon.Config), edits ...te
 	f.t.Helper()
 	var peers []netip.AddrPort
 	for i := range names {
-		if f.Network == nil {
+		if f.Virtual == nil {
 			peers = append(peers, testport.Addr(f.t))
 		} else {
 			peers = append(peers, netip.AddrPortFrom(anyPort.Addr(), uint16(1+i)))

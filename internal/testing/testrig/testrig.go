@@ -16,7 +16,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
-	"evensong/internal/server/transport"
+	"evensong/internal/sim/rig"
 	"evensong/internal/testing/testwait"
 )
 
@@ -28,8 +28,8 @@ func NewCluster(c *setup.Config) { c.NewCluster = true }
 
 // A Rig is the environment of the daemons of one cluster.
 type Rig struct {
-	// Network carries the datagrams in virtual time. It is nil on sockets.
-	Network *transport.Mem
+	// Virtual has the hosts in virtual time. It is nil on sockets.
+	Virtual *rig.Rig
 	// TokenTimeout is for daemons whose settings have none. Zero keeps the product's timers.
 	TokenTimeout time.Duration
 
@@ -37,7 +37,7 @@ type Rig struct {
 
 	mu      sync.Mutex
 	started map[string]bool // by name
-	ports   uint16          // assigned in Network
+	ports   uint16          // assigned in virtual time
 }
 
 // New returns a rig in virtual time, with the product's deadlines. Call it in synctest.Test.
@@ -46,9 +46,7 @@ type Rig struct {
 // the middle of a computation. The daemons have no sockets, and so they use the portable loop.
 func New(t testing.TB) *Rig {
 	synctest.Wait() // it panics in real time
-	// The clock stops with the test, and the budget's sweep may still sleep then.
-	t.Cleanup(func() { time.Sleep(time.Second) })
-	return &Rig{Network: new(transport.Mem), t: t, started: map[string]bool{}}
+	return &Rig{Virtual: rig.New(t, 0), t: t, started: map[string]bool{}}
 }
 
 // OnSockets returns a rig in real time, for tests of sockets or processes. Its deadlines outlast a pause of the
@@ -101,27 +99,29 @@ func (r *Rig) apply(c *setup.Config, edits []Edit) {
 	// The first lock would wait for a whole stretched lease.
 	c.NewCluster = r.TokenTimeout != 0 && !r.started[c.Name]
 	r.started[c.Name] = true
-	if r.Network == nil {
+	if r.Virtual == nil {
 		c.Slack = testwait.Slack
 	} else {
-		c.Conn = r.open(c.Transport.Bind)
-		c.MaxProcs = 0 // GOMAXPROCS stays
+		r.attach(c)
 	}
 	for _, edit := range edits {
 		edit(c)
 	}
 }
 
-// open binds an address in the network. Port 0 selects a free port.
-func (r *Rig) open(at netip.AddrPort) transport.Conn {
+// Host returns the host in virtual time whose daemon binds an address, so that a test can give it faults.
+func (r *Rig) Host(at netip.AddrPort) *rig.Host { return r.Virtual.Host(at.String(), at) }
+
+// attach puts a daemon on the host with its address. Port 0 selects a free port.
+func (r *Rig) attach(c *setup.Config) {
 	const firstFreePort = 49152
+	at, isEmbedded := c.Transport.Bind, c.BesideProgram
 	if at.Port() == 0 {
 		at = netip.AddrPortFrom(at.Addr(), firstFreePort+r.ports)
 		r.ports++
 	}
-	conn, err := r.Network.Open(at)
-	r.check(err)
-	return conn
+	r.Host(at).Attach(c)
+	c.BesideProgram = isEmbedded // the status shows it
 }
 
 func (r *Rig) check(err error) {

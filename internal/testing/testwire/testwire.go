@@ -10,9 +10,7 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/netip"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -46,7 +44,8 @@ type Cluster struct {
 	// all frames.
 	Filter func(Frame) []Frame
 
-	t testing.TB
+	t   testing.TB
+	rig *testrig.Rig
 
 	mu      sync.Mutex
 	counts  Counts
@@ -70,7 +69,6 @@ type Daemon struct {
 	name     string
 	server   *setup.Daemon
 	settings config.Config // for the next reload
-	isApart  atomic.Bool   // the network drops its datagrams
 	wires    map[*wire]bool
 }
 
@@ -87,17 +85,12 @@ func InRealTime(t testing.TB) *Cluster { return start(t, testrig.OnSockets(t), 1
 
 func start(t testing.TB, rig *testrig.Rig, daemons int) *Cluster {
 	t.Helper()
-	c, ports := &Cluster{t: t}, make([]uint16, daemons)
+	c, ports := &Cluster{t: t, rig: rig}, make([]uint16, daemons)
 	for i := range ports {
 		c.Daemons = append(c.Daemons, &Daemon{name: string(rune('a' + i)), wires: map[*wire]bool{}})
-		if rig.Network != nil {
+		if rig.Virtual != nil {
 			ports[i] = uint16(1 + i)
 		}
-	}
-	if rig.Network != nil {
-		rig.Network.SetDrop(func(from, to netip.AddrPort) bool {
-			return from != to && (c.Daemons[from.Port()-1].isApart.Load() || c.Daemons[to.Port()-1].isApart.Load())
-		})
 	}
 	for i, d := range c.Daemons {
 		d.settings = setup.Loopback("test", ports, func(i int) string { return c.Daemons[i].name })
@@ -133,7 +126,13 @@ func (c *Cluster) stop() {
 }
 
 // Isolate cuts a daemon off from the other daemons, or connects it again. Its clients stay connected.
-func (c *Cluster) Isolate(daemon int, isApart bool) { c.Daemons[daemon].isApart.Store(isApart) }
+func (c *Cluster) Isolate(daemon int, isApart bool) {
+	part := 0
+	if isApart {
+		part = 1 + daemon
+	}
+	c.rig.Host(c.Daemons[daemon].settings.Daemons[daemon].Addr).SetPart(part)
+}
 
 // awaitCommits waits until all daemons are in one ring, in which updates commit.
 func (c *Cluster) awaitCommits() {
