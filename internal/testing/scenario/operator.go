@@ -132,7 +132,8 @@ func (o *operator) conclude(isStuck bool) {
 	time.Sleep(callTime)
 	if !serves {
 		o.ledger.judge(nil)
-		o.Require(o.hasRecovered || o.hasRestored, "LIVE", "the cluster does not serve: %q", o.status(nil).Problems)
+		o.Note("the cluster does not serve: %q", o.status(nil).Problems)
+		o.Require(o.hasRecovered || o.hasRestored, "LIVE", "the cluster does not serve")
 		o.Count("stranded")
 		return
 	}
@@ -203,12 +204,14 @@ func (o *operator) watch(what string, holds func() bool) bool {
 
 // retry repeats a call until it succeeds, and reports whether it does.
 func (o *operator) retry(call func(context.Context) error) bool {
+	last := ""
 	return o.watch("a call succeeds", func() bool {
 		ctx, cancel := context.WithTimeout(o.ctx, Patience)
 		defer cancel()
 		err := call(ctx)
-		if err != nil {
-			o.Note("%v", err)
+		if err != nil && err.Error() != last {
+			last = err.Error()
+			o.Note("%s", last)
 		}
 		return err == nil
 	})
@@ -228,7 +231,7 @@ func (o *operator) addVoter(m *member) bool {
 	return o.retry(func(ctx context.Context) error { return o.console(m).AddVoter(ctx, m.name) })
 }
 
-// removeVoter removes a name at another member than its own.
+// removeVoter removes a name, if possible at another member than m.
 func (o *operator) removeVoter(m *member, name string) bool {
 	o.Note("remove the voter %s", name)
 	return o.retry(func(ctx context.Context) error {

@@ -86,7 +86,7 @@ func (o *operator) loseHosts() bool {
 	return o.awaitService()
 }
 
-// recover continues with the newest copy, and removes the voters that are being repaired.
+// recover continues with the newest copy, and removes the voters that will not return soon.
 func (o *operator) recover() bool {
 	o.hasRecovered = true
 	time.Sleep(5 * time.Second) // until the daemons have noticed the failure
@@ -105,8 +105,10 @@ func (o *operator) recover() bool {
 		return o.console(nil).Recover(ctx, daemon.Recovery{From: copies[i].Name})
 	})
 	o.Count("recovery")
-	return isRecovered && !slices.ContainsFunc(o.members, func(m *member) bool {
-		return m.isAway && !o.removeVoter(m, m.name)
+	// The voters now come from the settings of the running daemons, which can have old names.
+	return isRecovered && !slices.ContainsFunc(o.status(nil).Voters, func(v daemon.Voter) bool {
+		stays := slices.ContainsFunc(o.running(), func(m *member) bool { return m.name == v.Name })
+		return !stays && !o.removeVoter(nil, v.Name)
 	})
 }
 
