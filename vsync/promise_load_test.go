@@ -33,18 +33,17 @@ func (p *program) answer() {
 	p.busy = true
 	s.wait(func() { err = session.Send(p.ctx, "g", data) })
 	p.busy, s.longestAnswer = false, max(s.longestAnswer, time.Since(begin))
-	s.seen["answers"]++
+	s.Count("answers")
 	if errors.Is(err, vsync.ErrStalled) {
-		s.seen["refused answers"]++
+		s.Count("refused answers")
 		if s.longest <= time.Second && !s.overloaded {
 			s.t.Errorf("ANSWERS: %s: %v", p.name, err)
 		}
 	}
 }
 
-// replace ends a program other than the first, and starts one without a state.
-func (s *site) replace() {
-	p := s.programs[1+s.rnd.IntN(len(s.programs)-1)]
+// replace ends a program, and starts one without a state.
+func (s *site) replace(p *program) {
 	s.kill(p)
 	s.start(p.host)
 }
@@ -55,15 +54,15 @@ func (s *site) loadWithAnswers(factor int) {
 	s.converge()
 	s.calm, s.sheltered = false, true
 	s.overloaded = factor > 16
-	s.rowBytes = 16 << s.rnd.IntN(8)
+	s.rowBytes = 16 << s.Rand.IntN(8)
 	s.answerBytes, s.longestAnswer = max(factor*(s.rowBytes+256)/len(s.programs)-256, kindAt+1), 0
 	s.programs[0].rowTime = 100 * time.Millisecond
-	loaders := s.programs[:1+s.rnd.IntN(3)]
+	loaders := s.programs[:1+s.Rand.IntN(3)]
 	for _, p := range loaders {
 		p.bulk = 3 * budgetBytes / factor / (s.rowBytes + 256) / len(loaders)
 	}
-	s.sleep(time.Duration(s.rnd.Int64N(int64(3 * time.Second))))
-	s.replace()
+	s.sleep(s.UpTo(3 * time.Second))
+	s.replace(s.programs[1+s.Rand.IntN(len(s.programs)-1)])
 	s.sleep(10 * time.Second)
 	s.programs[0].rowTime = 0
 	s.sleep(10 * time.Second)
@@ -78,15 +77,15 @@ func (s *site) loadWithAnswers(factor int) {
 
 // joinOnNarrowLink measures how long a join takes beside bulk loads. Other senders pause for no longer than that.
 func (s *site) joinOnNarrowLink() {
-	s.setBandwidth(narrowBits << s.rnd.IntN(3)) // from the start; TestJoinOnNarrowLink has links that narrow later
+	s.setBandwidth(narrowBits << s.Rand.IntN(3)) // from the start; TestJoinOnNarrowLink has links that narrow later
 	s.populate()
 	s.calm, s.sheltered = false, false
 	s.hasSplit = false
-	for _, p := range s.programs[:1+s.rnd.IntN(3)] {
+	for _, p := range s.programs[:1+s.Rand.IntN(3)] {
 		p.bulk = 1000
 	}
-	s.sleep(time.Duration(s.rnd.Int64N(int64(20*time.Millisecond) << s.rnd.IntN(11))))
-	s.start(hosts[s.rnd.IntN(len(hosts))])
+	s.sleep(s.UpTo(20 * time.Millisecond << s.Rand.IntN(11)))
+	s.start(hosts[s.Rand.IntN(len(hosts))])
 	joiner, begin := s.programs[len(s.programs)-1], time.Now()
 	for joiner.view == nil {
 		s.sleep(100 * time.Millisecond)
@@ -96,9 +95,9 @@ func (s *site) joinOnNarrowLink() {
 	}
 	s.converge()
 	if s.hasSplit { // the daemons exclude one that answers late
-		s.seen["partitions by a full link"]++
+		s.Count("partitions by a full link")
 	} else {
 		s.checkNothingLost()
 	}
-	s.seen["joins on a narrow link"]++
+	s.Count("joins on a narrow link")
 }

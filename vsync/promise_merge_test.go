@@ -12,7 +12,7 @@ func (s *site) rest() (end func()) {
 	s.converge()
 	s.calm, s.scripted = false, true
 	return func() {
-		s.wait(s.Heal)
+		s.heal()
 		s.converge()
 		s.scripted = false
 	}
@@ -20,7 +20,7 @@ func (s *site) rest() (end func()) {
 
 func (s *site) shuffledHosts() []string {
 	order := slices.Clone(hosts)
-	s.rnd.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
+	s.Rand.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
 	return order
 }
 
@@ -62,9 +62,9 @@ func (s *site) restartDuringTransfer() {
 		p.saveTime, p.lag = 3*time.Second, 200*time.Millisecond
 	}
 	writer.paced = true
-	s.wait(s.Heal)
+	s.heal()
 	s.until("the merge", func() bool { return slices.ContainsFunc(s.programs, s.seesAll) })
-	s.sleep(time.Duration(s.rnd.Int64N(int64(10*time.Millisecond) << s.rnd.IntN(9))))
+	s.sleep(s.UpTo(10 * time.Millisecond << s.Rand.IntN(9)))
 	writer.paced = false
 	for _, p := range s.at(host) {
 		p.saveTime, p.lag = 0, 0
@@ -72,7 +72,7 @@ func (s *site) restartDuringTransfer() {
 	}
 	end()
 	s.checkKept("SURVIVES", rows)
-	s.seen["restarts during a transfer"]++
+	s.Count("restarts during a transfer")
 }
 
 func (s *site) seesAll(p *program) bool { return len(p.view.Members) == len(s.programs) }
@@ -100,9 +100,28 @@ func (s *site) splitThreeWays() {
 	}
 	s.sleep(3 * time.Second)
 	for _, host := range h {
-		s.write(s.at(host)[0], s.rnd.IntN(2)) // without the mark
+		s.write(s.at(host)[0], s.Rand.IntN(2)) // without the mark
 	}
 	end()
 	s.checkKept("PRIMARY", rows)
-	s.seen["three-way partitions"]++
+	s.Count("three-way partitions")
+}
+
+// bootWithLateNetwork restarts a host whose network comes up late. Its programs begin a second origin, and both sides
+// make updates.
+func (s *site) bootWithLateNetwork() {
+	end := s.rest()
+	h := s.shuffledHosts()
+	s.wait(func() { s.CutPower(s.Host(h[0])) })
+	s.split(h[0])
+	s.awaitView(h[1], h[1:]...)
+	rows := s.write(s.at(h[1])[0], 1+s.Rand.IntN(3))
+	s.sleep(2 * time.Second)
+	s.wait(func() { s.StartDaemon(s.Host(h[0])) })
+	s.startPrograms(h[0])
+	s.awaitView(h[0], h[0])
+	s.write(s.at(h[0])[0], 1+s.Rand.IntN(6))
+	end()
+	s.checkKept("SURVIVES", rows)
+	s.Count("boots with a late network")
 }

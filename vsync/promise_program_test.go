@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/scenario"
 	"evensong/vsync"
 )
 
@@ -61,7 +62,7 @@ type program struct {
 }
 
 func (s *site) start(host string) {
-	p := &program{s: s, host: host, rnd: rand.New(rand.NewPCG(s.rnd.Uint64(), 0)), history: new(vsync.History)}
+	p := &program{s: s, host: host, rnd: rand.New(rand.NewPCG(s.Rand.Uint64(), 0)), history: new(vsync.History)}
 	p.heartbeats = p.rnd.IntN(4) == 0
 	p.applyTime = s.longest / 200 >> p.rnd.IntN(8)
 	p.ctx, p.cancel = context.WithCancel(s.t.Context())
@@ -97,11 +98,11 @@ func (p *program) runSession() {
 	s := p.s
 	var under *client.Conn
 	var err error
-	s.seen["sessions"]++
+	s.Count("sessions")
 	name := client.WithName(fmt.Sprint("p", p.rnd.IntN(1e9)))
 	p.doomed = false
 	s.wait(func() {
-		under, err = client.Dial(p.ctx, "evensong://"+p.host, s.From(p.host), name, client.WithPrimary())
+		under, err = client.Dial(p.ctx, "evensong://", scenario.From(s.Host(p.host)), name, client.WithPrimary())
 	})
 	if err != nil {
 		return
@@ -134,9 +135,9 @@ func (p *program) prepareState() {
 		stored, err := p.history.MarshalBinary()
 		p.history = new(vsync.History)
 		noError(p.s.t, errors.Join(err, p.history.UnmarshalBinary(stored)))
-		p.s.seen["states from disk"]++
+		p.s.Count("states from disk")
 	default:
-		p.s.seen["states from memory"]++
+		p.s.Count("states from memory")
 	}
 }
 
@@ -177,7 +178,7 @@ func (p *program) send(ctx context.Context, session *vsync.Conn) {
 
 // stalled takes a consequence of a stall, which needs a long callback.
 func (p *program) stalled(situation string, err error) {
-	p.s.seen[situation]++
+	p.s.Count(situation)
 	if p.s.longest <= time.Second && !p.s.overloaded {
 		p.s.t.Errorf("LIVE: %s: %v", p.name, err)
 	}
@@ -322,7 +323,7 @@ func (p *program) warn(err error) {
 	case errors.Is(err, vsync.ErrStalled):
 		p.stalled("stalled holders", err)
 	case errors.Is(err, vsync.ErrUpdatesMissing) && !p.s.sheltered:
-		p.s.seen["states without their winner"]++
+		p.s.Count("states without their winner")
 	case errors.Is(err, vsync.ErrBacklogFull), errors.Is(err, vsync.ErrTransferTimeout):
 		p.stalled("repeated transfers", err)
 	default:

@@ -10,7 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"evensong/evensongtest"
+	"evensong/internal/sim/rig"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/vsync"
@@ -24,20 +25,21 @@ func TestPromise(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 500) {
 		inSite(t, seed, seen, func(s *site) {
-			s.longest = []time.Duration{0, time.Second, 40 * time.Second, 40 * time.Second}[s.rnd.IntN(4)]
-			s.followsViews = s.rnd.IntN(2) == 0
-			s.answerBytes = s.rnd.IntN(2) * (kindAt + 1 + s.rnd.IntN(1000))
+			s.longest = []time.Duration{0, time.Second, 40 * time.Second, 40 * time.Second}[s.Rand.IntN(4)]
+			s.followsViews = s.Rand.IntN(2) == 0
+			s.answerBytes = s.Rand.IntN(2) * (kindAt + 1 + s.Rand.IntN(1000))
 			s.populate()
-			s.disturb(10, false)
+			s.storm(13, scenario.Own)
 			s.checkNothingLost()
-			s.disturb(16, true)
+			s.storm(24, scenario.Partitions|scenario.Crashes|scenario.Own)
 			s.restartDuringTransfer()
 			s.splitThreeWays()
+			s.bootWithLateNetwork()
 		})
 		inSite(t, seed, seen, func(s *site) {
 			s.populate()
 			s.loadWithAnswers(16)
-			s.loadWithAnswers(32 << s.rnd.IntN(3))
+			s.loadWithAnswers(32 << s.Rand.IntN(3))
 		})
 		inSite(t, seed, seen, func(s *site) {
 			s.backlogBytes = 0
@@ -50,7 +52,6 @@ func TestPromise(t *testing.T) {
 // A site has programs on three hosts. They reconnect after each lost session, as the manual shows it.
 type site struct {
 	*world
-	rnd          *rand.Rand
 	longest      time.Duration // of a callback
 	followsViews bool
 	sheltered    bool // a connected holder exists all the time
@@ -68,88 +69,93 @@ type site struct {
 	born     map[string]time.Time // when the session of each origin began
 	used     map[string]time.Time // by when each origin existed, if one of its members has made an update
 	basis    map[entry][]entry    // the state of the sender of each update. The keys have no view
-	seen     map[string]int       // counts the situations that the seeds have reached
 }
 
-var hosts = []string{"a", "b", "c"}
-
 func inSite(t *testing.T, seed uint64, seen map[string]int, story func(*site)) {
-	rnd := rand.New(rand.NewPCG(seed, 1))
-	cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
-	cfg.Transport = transports[seed%2]
+	cfg := scenario.Config{Seed: seed, TCP: seed%2 == 1, Seen: seen}
+	cfg.Delay = time.Duration(1+rand.New(rand.NewPCG(seed, 2)).IntN(20)) * time.Millisecond
 	if seed%5 == 0 {
 		cfg.Delay *= 3
 	}
 	inWorld(t, cfg, func(w *world) {
-		w.paddingBytes = rnd.IntN(100_000)
+		w.paddingBytes = w.Rand.IntN(100_000)
 		story(&site{
-			world: w, rnd: rnd, born: map[string]time.Time{}, used: map[string]time.Time{},
-			basis: map[entry][]entry{}, seen: seen, backlogBytes: budgetBytes, rowBytes: bulkBytes,
+			world: w, born: map[string]time.Time{}, used: map[string]time.Time{},
+			basis: map[entry][]entry{}, backlogBytes: budgetBytes, rowBytes: bulkBytes,
 		})
 	})
 }
 
 func (s *site) populate() {
 	for _, host := range hosts {
-		for range 1 + s.rnd.IntN(4) {
+		s.startPrograms(host)
+	}
+	s.converge()
+}
+
+// startPrograms starts up to four programs at a host that has none.
+func (s *site) startPrograms(host string) {
+	if len(s.at(host)) == 0 {
+		for range 1 + s.Rand.IntN(4) {
 			s.start(host)
 		}
 	}
-	s.converge()
 }
 
 func (s *site) at(host string) []*program {
 	return slices.DeleteFunc(slices.Clone(s.programs), func(p *program) bool { return p.host != host })
 }
 
-// disturb injects faults, and then demands one state. Without network faults, the first program always runs, and others
-// end only while it has the newest state.
-func (s *site) disturb(steps int, network bool) {
-	s.calm, s.sheltered = false, !network
-	for range steps {
-		p := s.programs[s.rnd.IntN(len(s.programs))]
-		switch kind := s.rnd.IntN(6); {
-		case network && s.rnd.IntN(2) == 0:
-			s.disturbHost(p.host)
-		case kind < 2:
-			p.bulk = s.rnd.IntN(3 * budgetBytes / bulkBytes)
-		case kind == 2:
-			p.hiccup = true
-			s.programs[0].bulk = 2 * budgetBytes / bulkBytes
-		case !network && (p == s.programs[0] || !s.programs[0].serves || s.programs[0].stalls):
-		case kind == 3:
-			p.loseSession()
-		default:
-			s.kill(p)
-			s.start(p.host)
-		}
-		s.sleep(time.Duration(s.rnd.Int64N(int64(10*time.Millisecond) << s.rnd.IntN(13))))
-	}
-	s.wait(s.Heal)
+// storm injects faults, and then demands one state. With only the site's own faults, the first program always runs, and
+// others end only while it has the newest state.
+func (s *site) storm(faults int, kinds scenario.Kinds) {
+	s.calm, s.sheltered = false, kinds == scenario.Own
+	s.Workload = s.workload()
+	s.wait(func() { s.Storm(faults, kinds) })
+	s.heal()
 	s.converge()
 }
 
-func (s *site) disturbHost(host string) {
-	switch kind := s.rnd.IntN(8); kind {
-	case 0, 1:
-		s.split(host)
-	case 2:
-		s.split(hosts...)
-	case 3, 4: // the daemon restarts, or the whole host with a late network
-		for _, p := range s.at(host) {
-			p.doomed = true
-		}
-		s.wait(func() { s.Crash(host) })
-		if kind == 4 {
-			for _, p := range s.at(host) {
-				s.kill(p)
-				s.start(host)
+func (s *site) workload() scenario.Workload {
+	atProgram := func(do func(*program)) func(*rig.Host) {
+		return s.atHost(func(host string) {
+			if all := s.at(host); len(all) > 0 {
+				do(all[s.Rand.IntN(len(all))])
 			}
-			s.split(host)
-		}
-		s.wait(func() { s.Restart(host) })
-	default:
-		s.wait(s.Heal)
+		})
+	}
+	ending := func(end func(*program)) func(*rig.Host) {
+		return atProgram(func(p *program) {
+			if first := s.programs[0]; !s.sheltered || (p != first && first.serves && !first.stalls) {
+				end(p)
+			}
+		})
+	}
+	return scenario.Workload{
+		StartPrograms: s.atHost(s.startPrograms),
+		KillPrograms: func(h *rig.Host, _ bool) {
+			s.locked(func() {
+				for _, p := range s.at(h.Name) {
+					s.kill(p)
+				}
+			})
+		},
+		BeforeCrash: s.atHost(func(host string) {
+			for _, p := range s.at(host) {
+				p.doomed = true
+			}
+		}),
+		Faults: []scenario.Fault{
+			{Name: "load in bulk", Weight: 4, Strike: atProgram(func(p *program) {
+				p.bulk = s.Rand.IntN(3 * budgetBytes / bulkBytes)
+			})},
+			{Name: "stall a callback under load", Weight: 2, Strike: atProgram(func(p *program) {
+				p.hiccup, s.programs[0].bulk = true, 2*budgetBytes/bulkBytes
+			})},
+			{Name: "end a session", Weight: 2, Strike: ending((*program).loseSession)},
+			{Name: "replace a program", Weight: 4, Strike: ending(s.replace)},
+			{Name: "outlast callbacks", Weight: 4, Strike: func(*rig.Host) { time.Sleep(s.UpTo(40 * time.Second)) }},
+		},
 	}
 }
 
@@ -195,9 +201,9 @@ func (s *site) checkEnd(p *program, err error) {
 	case p.holds:
 		s.t.Errorf("SURVIVES: the holder %s ends with %v", p.name, err)
 	case errors.Is(err, vsync.ErrStateLost) && !s.sheltered:
-		s.seen["joiners without a donor"]++
+		s.Count("joiners without a donor")
 	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.overloaded):
-		s.seen["joiners with a full backlog"]++ // senders do not wait for a stalled donor
+		s.Count("joiners with a full backlog") // senders do not wait for a stalled donor
 	default:
 		s.t.Errorf("LIVE: the joiner %s ends with %v", p.name, err)
 	}
@@ -207,7 +213,7 @@ func (s *site) checkEnd(p *program, err error) {
 func (s *site) checkReplacement(p *program, old ledger, logged bool) {
 	discarded := missing(old, p.state)
 	lost := len(discarded)
-	s.seen[fmt.Sprintf("replacements with loss %v, one origin %v", lost > 0, old.Origin == p.state.Origin)]++
+	s.Count(fmt.Sprintf("replacements with loss %v, one origin %v", lost > 0, old.Origin == p.state.Origin))
 	switch {
 	case lost == 0:
 	case !logged:

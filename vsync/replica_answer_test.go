@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"evensong/evensongtest"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testlong"
 	"evensong/vsync"
 )
 
-var near = evensongtest.Config{Delay: time.Millisecond}
+var near = scenario.Config{Delay: time.Millisecond}
 
 // An answering group has members that send from Apply. The first byte of an update is its generation.
 type answering struct {

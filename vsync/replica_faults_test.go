@@ -53,7 +53,7 @@ func TestStalledLoserDoesNotBlockTheGroup(t *testing.T) {
 		w.split("a")
 		w.send(b)
 		w.sleep(time.Second)
-		w.wait(w.Heal)
+		w.heal()
 		c := w.join("c")
 		w.sleep(2 * time.Minute)
 		w.mustLoad(b, 2*perBudget)
@@ -84,7 +84,7 @@ func TestInterruptedMergeLendsNoMark(t *testing.T) {
 			w.send(c)
 			w.sleep(time.Second)
 			slow = true
-			w.wait(w.Heal)
+			w.heal()
 			w.sleep(time.Second)
 			if update {
 				w.send(a)
@@ -92,7 +92,7 @@ func TestInterruptedMergeLendsNoMark(t *testing.T) {
 			w.sleep(time.Second)
 			w.split("c")
 			w.sleep(10 * time.Second)
-			w.wait(w.Heal)
+			w.heal()
 			w.settle()
 			if a.replaced > 0 {
 				t.Errorf("CHOICE: update %v: the primary side loses: %+v", update, all)
@@ -132,7 +132,7 @@ func TestConflictAfterManySendersAndViews(t *testing.T) {
 			w.send(a)
 		}
 		w.churn("c", w.members[1:21], views)
-		w.wait(w.Heal)
+		w.heal()
 		w.settle()
 		if a.replaced > 0 {
 			t.Errorf("CHOICE: %d views: the primary side loses: %+v", views, all[1])
@@ -162,7 +162,7 @@ func TestEmptyOriginStaysEmpty(t *testing.T) {
 		}
 		c := w.members[1]
 		slow = true
-		w.wait(w.Heal)
+		w.heal()
 		w.sleep(time.Second)
 		w.send(c)
 		w.sleep(time.Second)
@@ -184,7 +184,7 @@ func TestReturningHolderEvicts(t *testing.T) {
 		old := w.holder("a", withHistory(&h))
 		w.wait(old.Abort)
 		w.sleep(time.Second)
-		noError(w.t, w.Dial("c").Join(w.t.Context(), "g"))
+		noError(w.t, w.connect("c").Join(w.t.Context(), "g"))
 		w.sleep(time.Second)
 		m := w.join("a", withHistory(&h))
 		w.sleep(10 * time.Minute)
@@ -208,7 +208,7 @@ func TestBrokenDonorIsReplaced(t *testing.T) {
 				block()
 			}))
 			c := w.holder("c")
-			w.wait(w.Heal)
+			w.heal()
 			w.sleep(10 * time.Minute)
 			if c.replaced == 0 {
 				t.Errorf("LIVE: hangs %v: the loser has no snapshot beside a healthy holder", hangs)
@@ -284,13 +284,11 @@ func TestFullHolderEvictsNoMember(t *testing.T) {
 		block, resume := w.blocker()
 		a := w.holder("a", beforeApply(block))
 		for members := 2; members <= 3; members++ {
-			w.wait(func() {
-				sender, err := vsync.Wrap(w.Dial("b"))
-				noError(w.t, err)
-				w.t.Cleanup(sender.Abort)
-				noError(w.t, sender.Join(ctx, "g"))
-				go floodBeforeFlush(ctx, sender, 3)
-			})
+			sender, err := vsync.Wrap(w.connect("b"))
+			noError(w.t, err)
+			w.t.Cleanup(sender.Abort)
+			noError(w.t, sender.Join(ctx, "g"))
+			go floodBeforeFlush(ctx, sender, 3)
 			w.until("a view", func() bool { return len(a.view.Members) == members })
 		}
 		noError(w.t, w.dial("c", "joiner").Join(ctx, "g"))

@@ -203,7 +203,7 @@ func TestSendUnderTheMutexOfApply(t *testing.T) {
 
 func TestOnlyHoldersEvict(t *testing.T) {
 	inWorld(t, distant, func(w *world) {
-		noError(w.t, w.Dial("a").Join(w.t.Context(), "g")) // it answers no flush
+		noError(w.t, w.connect("a").Join(w.t.Context(), "g")) // it answers no flush
 		b := w.join("b", func(r *vsync.Replica) { r.Event = nil })
 		w.sleep(2 * time.Minute)
 		if b.ready {
@@ -213,7 +213,7 @@ func TestOnlyHoldersEvict(t *testing.T) {
 	})
 	inWorld(t, distant, func(w *world) {
 		w.holder("a")
-		noError(w.t, w.Dial("c").Join(w.t.Context(), "g"))
+		noError(w.t, w.connect("c").Join(w.t.Context(), "g"))
 		w.join("b")
 		w.sleep(30 * time.Second)
 		w.settle()
@@ -222,7 +222,7 @@ func TestOnlyHoldersEvict(t *testing.T) {
 
 func TestDroppedMessagesAreReported(t *testing.T) {
 	inWorld(t, distant, func(w *world) {
-		a, outsider := w.holder("a"), w.Dial("b", client.WithName("pub"))
+		a, outsider := w.holder("a"), w.connect("b", client.WithName("pub"))
 		for range 100 {
 			noError(w.t, outsider.Send(w.t.Context(), "g", nil))
 		}

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"evensong/evensongtest"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testlong"
 	"evensong/vsync"
 )
@@ -19,8 +19,9 @@ const narrowBits = 2_000_000
 var transports = []string{"udp", "tcp"}
 
 func (w *world) setBandwidth(bitsPerSecond int) {
-	for _, host := range hosts {
-		w.SetBandwidth(host, bitsPerSecond)
+	byteTime := 8 * time.Second / time.Duration(bitsPerSecond)
+	for _, h := range w.Hosts {
+		h.Locked(func() { h.Out.Queue, h.Out.ByteTime = 100*time.Millisecond, byteTime })
 	}
 }
 
@@ -53,7 +54,7 @@ func TestJoinOnNarrowLink(t *testing.T) {
 		for _, transport := range transports {
 			t.Run(name+"/"+transport, func(t *testing.T) {
 				testlong.Case(t, name != "start", "large data")
-				inWorld(t, evensongtest.Config{Transport: transport, Delay: 5 * time.Millisecond}, func(w *world) {
+				inWorld(t, scenario.Config{TCP: transport == "tcp", Delay: 5 * time.Millisecond}, func(w *world) {
 					var beatAt time.Time
 					var paused time.Duration
 					light := w.holder("b", func(r *vsync.Replica) {
@@ -111,7 +112,7 @@ func TestUpdatesFillDistantLink(t *testing.T) {
 }
 
 func countDistant(t *testing.T, transport, group string, size int) (delivered int) {
-	inWorld(t, evensongtest.Config{Transport: transport, Delay: 20 * time.Millisecond}, func(w *world) {
+	inWorld(t, scenario.Config{TCP: transport == "tcp", Delay: 20 * time.Millisecond}, func(w *world) {
 		w.setBandwidth(1e9)
 		n := 0
 		for _, host := range hosts {

@@ -41,7 +41,7 @@ func TestPrimarySideWinsAConflict(t *testing.T) {
 			w.split("c")
 			w.sleep(5 * time.Second)
 			w.send(a)
-			w.wait(w.Heal)
+			w.heal()
 			w.settle()
 			if a.replaced > 0 || !all[0].Primary || all[1].SinceSplit == 0 || all[1].Primary != minorityStops {
 				w.t.Errorf("CHOICE: %+v", all)
@@ -61,7 +61,7 @@ func TestAgeTravelsWithTheState(t *testing.T) {
 		}
 		heir := w.holder("b", w.choices(&all))
 		w.wait(first.Abort)
-		w.wait(w.Heal)
+		w.heal()
 		w.settle()
 		if heir.replaced > 0 || all[0].Origin == all[1].Origin || all[0].Age-all[1].Age < time.Minute {
 			w.t.Errorf("CHOICE: %+v", all)
@@ -166,7 +166,7 @@ func TestSavePanicsInAMerge(t *testing.T) {
 		b := w.holder("b", func(r *vsync.Replica) {
 			r.Obsolete = func(vsync.Candidate) { w.locked(func() { obsolete++ }) }
 		})
-		w.wait(w.Heal)
+		w.heal()
 		w.sleep(time.Second)
 		w.wantError(b.warnings, nil, `reports "panic: a bug"`)
 		if obsolete != 1 || b.replaced > 0 {
@@ -247,8 +247,8 @@ func TestStaleStateStartsFirst(t *testing.T) {
 		w.send(newest)
 		w.send(newest)
 		w.sleep(time.Second)
-		w.wait(func() { w.Crash(hosts...) })
-		w.wait(func() { w.Restart(hosts...) })
+		w.wait(func() { w.CutPower(w.Hosts...) })
+		w.heal()
 		w.send(w.comeBack(stale, "a", &histories[0]))
 		w.sleep(time.Second)
 		if w.comeBack(newest, "b", &histories[1]).replaced > 0 {

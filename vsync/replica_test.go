@@ -13,13 +13,13 @@ import (
 	"time"
 
 	"evensong/client"
-	"evensong/evensongtest"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testseed"
 	"evensong/vsync"
 )
 
 // distant makes a transfer long enough to interrupt it.
-var distant = evensongtest.Config{Delay: 10 * time.Millisecond}
+var distant = scenario.Config{Delay: 10 * time.Millisecond}
 
 // holder starts a member whose state has one message.
 func (w *world) holder(daemon string, edits ...func(*vsync.Replica)) *member {
@@ -53,7 +53,7 @@ func (w *world) wantError(got, want error, text string) {
 
 func TestReplicasStartTogether(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 20) {
-		inWorld(t, evensongtest.Config{Seed: seed}, func(w *world) {
+		inWorld(t, scenario.Config{Seed: seed}, func(w *world) {
 			for _, m := range []*member{w.add("a"), w.add("b"), w.add("c")} {
 				w.run(m, func(r *vsync.Replica) {
 					record := r.Event
@@ -78,7 +78,7 @@ func TestReplicasStartTogether(t *testing.T) {
 
 func TestReplicasJoinTogether(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 20) {
-		inWorld(t, evensongtest.Config{Seed: seed}, func(w *world) {
+		inWorld(t, scenario.Config{Seed: seed}, func(w *world) {
 			w.holder("c")
 			a, b := w.add("a"), w.join("b")
 			w.sleep(time.Duration(seed%20) * 50 * time.Microsecond)
@@ -92,7 +92,7 @@ func TestReplicasJoinTogether(t *testing.T) {
 
 func TestDonorCrashes(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 20) {
-		inWorld(t, evensongtest.Config{Seed: seed, Delay: distant.Delay}, func(w *world) {
+		inWorld(t, scenario.Config{Seed: seed, Delay: distant.Delay}, func(w *world) {
 			w.paddingBytes = 300_000
 			w.holder("b")
 			donor := w.holder("a")
@@ -123,7 +123,7 @@ func TestLoserKeepsItsStateIfTheWinnerCrashes(t *testing.T) {
 		w.paddingBytes = 4 << 20
 		w.split("a")
 		a, b := w.holder("a"), w.holder("b")
-		w.wait(w.Heal)
+		w.heal()
 		w.until("a snapshot", func() bool { return a.saves > 0 })
 		w.send(a)
 		w.send(b)
@@ -200,7 +200,7 @@ func TestMergeChoice(t *testing.T) {
 				w.send(b)
 			}
 			w.sleep(time.Second)
-			w.wait(w.Heal)
+			w.heal()
 			w.settle()
 			winner := b.state.Entries[0].Sender
 			if (winner == a.PrivateGroup()) != tc.aWins || a.replaced+b.replaced != 1 {

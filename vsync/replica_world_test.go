@@ -8,17 +8,14 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
-	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"evensong/client"
-	"evensong/evensongtest"
+	"evensong/internal/sim/rig"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testmutant"
 	"evensong/internal/testing/testseed"
@@ -43,14 +40,13 @@ type entry struct {
 	Number int
 }
 
-// A world is a cluster with members of the group "g". The test holds mu except while it waits.
+// A world is a scenario with members of the group "g". The test holds the mutex except while it waits.
 type world struct {
-	*evensongtest.Cluster
+	*scenario.Scenario
 	t            *testing.T
 	paddingBytes int
 	primary      bool // sessions ask for the primary mark
 
-	mu      sync.Mutex
 	members []*member
 	applied map[entry]bool // by any member
 	traffic bool
@@ -58,7 +54,9 @@ type world struct {
 
 type member struct {
 	*vsync.Conn
+	host                   string
 	state                  ledger
+	doomed                 bool // the test has ended its session
 	view                   *vsync.View
 	ready, told, ended     bool
 	saves, replaced, count int
@@ -74,47 +72,67 @@ func (m *member) warn(err error) {
 	m.warnings = errors.Join(m.warnings, err)
 }
 
-func inWorld(t *testing.T, cfg evensongtest.Config, story func(w *world)) {
+var hosts = []string{"a", "b", "c"}
+
+func inWorld(t *testing.T, cfg scenario.Config, story func(w *world)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		w := &world{Cluster: cfg.Start(t, "a", "b", "c"), t: t, applied: map[entry]bool{}}
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		story(w)
+	scenario.Run(t, cfg, func(s *scenario.Scenario) {
+		s.Start(hosts...)
+		s.Locked(func() { story(&world{Scenario: s, t: s.T, applied: map[entry]bool{}}) })
 	})
 }
 
+// locked is for programs, whose goroutines must not end the story as Locked does.
 func (w *world) locked(f func()) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.Lock()
+	defer w.Unlock()
 	f()
 }
 
 func (w *world) wait(f func()) {
-	w.mu.Unlock()
-	defer w.mu.Lock()
+	w.Unlock()
+	defer w.Lock()
 	f()
 }
 
 func (w *world) sleep(d time.Duration) { w.wait(func() { time.Sleep(d) }) }
-func (w *world) split(parts ...string) { w.wait(func() { w.Partition(parts...) }) }
+func (w *world) heal()                 { w.wait(func() { w.Heal(); w.Settle() }) }
 
-func (w *world) until(what string, done func() bool) {
-	w.t.Helper()
-	for start := time.Now(); !done(); w.sleep(5 * time.Millisecond) {
-		if time.Since(start) > 20*time.Second {
-			w.t.Fatalf("LIVE: still waiting for %s", what)
-		}
+// split cuts each of some hosts off, and waits until the daemons have noticed it.
+func (w *world) split(names ...string) {
+	var alone []*rig.Host
+	for _, name := range names {
+		alone = append(alone, w.Host(name))
 	}
+	w.Partition(alone...)
+	w.wait(w.Settle)
 }
 
-func (w *world) dial(daemon, name string) (conn *vsync.Conn) {
-	var err error
+func (w *world) until(what string, done func() bool) {
+	w.wait(func() {
+		w.Require(w.Within(20*time.Second, func() (isDone bool) {
+			w.Locked(func() { isDone = done() })
+			return isDone
+		}), "LIVE", "still waiting for %s", what)
+	})
+}
+
+// atHost turns an action into a function of the workload, which the scenario calls without the mutex.
+func (w *world) atHost(do func(host string)) func(*rig.Host) {
+	return func(h *rig.Host) { w.locked(func() { do(h.Name) }) }
+}
+
+func (w *world) connect(daemon string, options ...client.Option) (conn *client.Conn) {
+	w.wait(func() { conn = w.Dial(w.Host(daemon), options...) })
+	return conn
+}
+
+func (w *world) dial(daemon, name string) *vsync.Conn {
 	options := []client.Option{client.WithName(name)}
 	if w.primary {
 		options = append(options, client.WithPrimary())
 	}
-	w.wait(func() { conn, err = vsync.Wrap(w.Dial(daemon, options...), vsync.WithAutoFlush()) })
+	conn, err := vsync.Wrap(w.connect(daemon, options...), vsync.WithAutoFlush())
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -123,7 +141,7 @@ func (w *world) dial(daemon, name string) (conn *vsync.Conn) {
 }
 
 func (w *world) add(daemon string) *member {
-	m := &member{Conn: w.dial(daemon, fmt.Sprint(daemon, len(w.members)))}
+	m := &member{Conn: w.dial(daemon, fmt.Sprint(daemon, len(w.members))), host: daemon}
 	m.state = ledger{Origin: m.PrivateGroup(), Padding: make([]byte, w.paddingBytes)}
 	w.members = append(w.members, m)
 	return m
@@ -182,8 +200,8 @@ func (w *world) replica(m *member) vsync.Replica {
 			return gob.NewEncoder(to).Encode(m.state)
 		},
 		Load: func(from io.Reader) error {
-			w.mu.Lock()
-			defer w.mu.Unlock()
+			w.Lock()
+			defer w.Unlock()
 			if m.ready != m.told {
 				w.t.Errorf("TOLD: %s loads with ready %v and told %v", m.PrivateGroup(), m.ready, m.told)
 			}
@@ -255,79 +273,70 @@ func (w *world) checkComplete(m *member) {
 
 // Members join and crash under traffic, first in a healthy network, and then with partitions and crashes of daemons.
 func TestReplicaFaults(t *testing.T) {
-	var members, saves, replaced, lost int
+	seen := map[string]int{}
 	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 4), 500) {
-		rnd := rand.New(rand.NewPCG(seed, 0))
-		cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(1+rnd.IntN(20)) * time.Millisecond}
+		cfg := scenario.Config{Seed: seed, Delay: time.Duration(1+seed*7%20) * time.Millisecond, Seen: seen}
 		inWorld(t, cfg, func(w *world) {
-			crashed := w.injectFaults(rnd, cfg.Delay)
+			w.joinAndCrash()
+			w.runFaults()
 			for _, m := range w.members {
-				members++
-				saves += m.saves
-				replaced += m.replaced
 				switch {
 				case errors.Is(m.err, vsync.ErrStateLost) && !m.ready:
-					lost++
-				case m.warnings != nil, m.ended && !crashed[m]:
+					w.Count("joiners without a donor")
+				case m.warnings != nil, m.ended && !m.doomed:
 					w.t.Errorf("LIVE: %s has error %v and warnings %v", m.PrivateGroup(), m.err, m.warnings)
 				case !m.ended && len(m.view.Members) != len(w.running()):
 					w.t.Errorf("LIVE: %s ends in %v", m.PrivateGroup(), m.view)
+				case m.replaced > 0:
+					w.Count("members with a replaced state")
 				}
 			}
 		})
 	}
-	t.Logf("%d members, %d snapshots, %d replacements, %d joiners with ErrStateLost", members, saves, replaced, lost)
+	t.Log(seen)
 }
 
-func (w *world) injectFaults(rnd *rand.Rand, delay time.Duration) (crashed map[*member]bool) {
-	crashed = map[*member]bool{}
-	daemon := func() string { return []string{"a", "b", "c"}[rnd.IntN(3)] }
-	pause := func() { w.sleep(time.Duration(rnd.Int64N(int64(delay) << rnd.IntN(8)))) }
-	crashOneOf := func(all []*member) {
-		if len(all) > 0 {
-			m := all[rnd.IntN(len(all))]
-			crashed[m] = true
-			w.wait(m.Abort)
-		}
+func (w *world) crashOneOf(all []*member) {
+	if len(all) > 0 {
+		m := all[w.Rand.IntN(len(all))]
+		m.doomed = true
+		w.wait(m.Abort)
 	}
-	w.paddingBytes, w.traffic = rnd.IntN(300_000), true
-	first := w.join(daemon())
+}
+
+// joinAndCrash demands that the first member loses no message while others join and crash.
+func (w *world) joinAndCrash() {
+	w.paddingBytes, w.traffic = w.Rand.IntN(300_000), true
+	first := w.join(hosts[w.Rand.IntN(len(hosts))])
 	w.until("the first state", func() bool { return first.ready })
 	for range 5 {
-		w.join(daemon())
-		pause()
-		if rnd.IntN(2) == 0 {
-			crashOneOf(w.members[1:])
+		w.join(hosts[w.Rand.IntN(len(hosts))])
+		w.sleep(w.UpTo(w.Delay << w.Rand.IntN(8)))
+		if w.Rand.IntN(2) == 0 {
+			w.crashOneOf(w.members[1:])
 		}
 	}
 	w.settle()
 	w.checkComplete(first)
-	for range 20 {
-		w.traffic = true
-		switch d := daemon(); rnd.IntN(12) {
-		case 0, 1, 2:
-			w.join(d)
-		case 3, 4:
-			crashOneOf(w.running())
-		case 5, 6:
-			w.split(d)
-		case 7:
-			w.split("a", "b", "c")
-		case 8, 9:
-			w.wait(w.Heal)
-		case 10:
-			for _, m := range w.running() {
-				crashed[m] = crashed[m] || strings.HasSuffix(m.PrivateGroup(), "#"+d)
-			}
-			w.wait(func() { w.Crash(d) })
-			w.wait(func() { w.Restart(d) })
-		default:
-			w.settle()
+}
+
+func (w *world) runFaults() {
+	w.traffic = true
+	w.BeforeCrash = w.atHost(func(host string) {
+		for _, m := range w.running() {
+			m.doomed = m.doomed || m.host == host
 		}
-		pause()
+	})
+	w.Faults = []scenario.Fault{
+		{Name: "start a member", Weight: 10, Strike: func(h *rig.Host) {
+			w.StartDaemon(h)
+			w.locked(func() { w.join(h.Name) })
+		}},
+		{Name: "crash a member", Weight: 3, Strike: w.atHost(func(string) { w.crashOneOf(w.running()) })},
+		{Name: "check the states", Weight: 2, Strike: w.atHost(func(string) { w.settle(); w.traffic = true })},
 	}
-	w.wait(w.Heal)
+	w.wait(func() { w.Storm(30, scenario.Partitions|scenario.Crashes|scenario.Own) })
+	w.heal()
 	w.sleep(time.Second)
 	w.settle()
-	return crashed
 }
