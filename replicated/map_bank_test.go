@@ -9,12 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"evensong/client"
 	"evensong/daemon"
-	"evensong/evensongtest"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
@@ -217,16 +216,16 @@ func TestBankOfDaemons(t *testing.T) {
 func TestBankWithOutages(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 1, 5) {
-		synctest.Test(t, func(t *testing.T) { bankWithOutages(t, seed) })
+		scenario.Run(t, scenario.Config{Seed: seed}, bankWithOutages)
 	}
 }
 
-func bankWithOutages(t *testing.T, seed uint64) {
-	daemons := []string{"a", "b", "c"}
-	c := evensongtest.Config{Seed: seed}.Start(t, daemons...)
+func bankWithOutages(c *scenario.Scenario) {
+	t := c.T
+	c.Start("a", "b", "c")
 	var tellers []*teller
-	for i, daemon := range daemons {
-		tellers = append(tellers, startTeller(t.Context(), t, c.Open(daemon, "bank"), daemon, i == 0))
+	for i, h := range c.Hosts {
+		tellers = append(tellers, startTeller(t.Context(), t, c.Open(h, "bank"), h.Name, i == 0))
 	}
 	var work sync.WaitGroup
 	stop := make(chan struct{})
@@ -243,32 +242,14 @@ func bankWithOutages(t *testing.T, seed uint64) {
 			time.Sleep(rand.N(10 * time.Millisecond))
 		})
 	}
-	r := rand.New(rand.NewPCG(seed, 0xba))
-	for range 4 {
-		pause := func() { time.Sleep(time.Duration(r.Int64N(int64(6 * time.Second)))) }
-		pause()
-		d := daemons[r.IntN(3)]
-		switch r.IntN(3) {
-		case 0:
-			c.Partition(d)
-			pause()
-			c.Heal()
-		case 1:
-			c.Crash(d)
-			pause()
-			c.Restart(d)
-		case 2:
-			c.Pause(d)
-			pause()
-			c.Resume(d)
-		}
-	}
+	time.Sleep(c.UpTo(6 * time.Second))
+	strikeAndHeal(c, 4, 6*time.Second)
 	close(stop)
 	work.Wait()
 	time.Sleep(20 * time.Second) // entries that have ended are back
 	for _, p := range tellers {
 		p.checkMoved(t.Context(), t, tellers)
-		if all, err := p.running.All(t.Context()); len(all) != len(daemons) || err != nil {
+		if all, err := p.running.All(t.Context()); len(all) != len(tellers) || err != nil {
 			t.Errorf("RUNNING: program %s sees %v (%v), want all", p.name, all, err)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/evensongtest"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -45,14 +46,24 @@ func TestReasonOfOutage(t *testing.T) {
 	})
 }
 
+// strikeAndHeal injects one fault of the daemons at a time. Each fault, and each pause after it, lasts up to a limit.
+func strikeAndHeal(c *scenario.Scenario, faults int, limit time.Duration) {
+	for range faults {
+		c.Strike(scenario.Partitions | scenario.Crashes | scenario.Delays)
+		time.Sleep(c.UpTo(limit))
+		c.Heal()
+		c.Settle()
+		time.Sleep(c.UpTo(limit))
+	}
+}
+
 // Daemons crash, pause and lose the network while programs take a lock, lead and share work. Only one program at a time
 // has each of them. In the end, all programs get them.
 func TestLocksOfDaemons(t *testing.T) {
 	for seed := range testseed.Of(t, 1, 3) {
-		synctest.Test(t, func(t *testing.T) {
-			names := []string{"a", "b", "c"}
-			c := evensongtest.Config{Seed: seed}.Start(t, names...)
-			r := rand.New(rand.NewPCG(seed, 0))
+		scenario.Run(t, scenario.Config{Seed: seed}, func(c *scenario.Scenario) {
+			t := c.T
+			c.Start("a", "b", "c")
 			ctx, stop := context.WithCancel(t.Context())
 			type holder struct {
 				ctx   context.Context
@@ -84,7 +95,7 @@ func TestLocksOfDaemons(t *testing.T) {
 			workers := map[int]worker{}
 			done := make(chan bool)
 			for i := range 4 {
-				s := c.Open(names[i%3], "demo")
+				s := c.Open(c.Hosts[i%3], "demo")
 				work := func(ctx context.Context, share replicated.Share) error {
 					mu.Lock()
 					for j, w := range workers {
@@ -113,25 +124,7 @@ func TestLocksOfDaemons(t *testing.T) {
 					}()
 				}
 			}
-			rest := func() { time.Sleep(time.Duration(r.IntN(8000)) * time.Millisecond) }
-			for range 8 {
-				d := names[r.IntN(3)]
-				switch r.IntN(3) {
-				case 0:
-					c.Partition(d)
-					rest()
-					c.Heal()
-				case 1:
-					c.Pause(d)
-					rest()
-					c.Resume(d)
-				case 2:
-					c.Crash(d)
-					rest()
-					c.Restart(d)
-				}
-				rest()
-			}
+			strikeAndHeal(c, 8, 8*time.Second)
 			time.Sleep(10 * time.Second)
 			mu.Lock()
 			if len(workers) != 4 || count["lock"] < 20 || count["lead"] < 20 || count["split"] < 4 {
