@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"evensong/internal/testing/testseed"
@@ -17,8 +16,7 @@ import (
 // A program can close its space at any moment. Then all of its calls end soon, also if the daemons have failed.
 func TestCloseAtAnyMoment(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 30) {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 3)
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
 			c.SetDelay(10 * time.Millisecond)
 			calm := c.Disturb(seed)
 			for range 5 {

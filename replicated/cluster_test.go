@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -27,6 +28,11 @@ func newCluster(t testing.TB, daemons int) *cluster {
 }
 
 func inRealTime(t testing.TB) *cluster { return &cluster{testwire.InRealTime(t), t} }
+
+// inCluster runs a test in virtual time, with a new cluster.
+func inCluster(t *testing.T, daemons int, test func(*testing.T, *cluster)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newCluster(t, daemons)) })
+}
 
 // open opens a space at the first daemon.
 func (c *cluster) open(opts ...Option) *Space { return c.openAt("a", opts...) }

@@ -7,7 +7,6 @@ import (
 	"net"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/shm"
@@ -15,8 +14,7 @@ import (
 
 // The refusal of an embedded daemon arrives unchanged.
 func TestEmbeddedAdvice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open(inproc.Option[Option](&inproc.Daemon{
 			Dial: func(ctx context.Context, _, _ string) (net.Conn, error) { return c.Dial(ctx, "tcp", "a:1") },
 			Page: func(context.Context) (*shm.Reader, error) {

@@ -317,8 +317,7 @@ func TestGatherDelaysNoRetransmission(t *testing.T) {
 
 // Gathered updates take effect once, if the connection breaks and if the space closes.
 func TestGatherKeepsUpdates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		n := s.Counter("n")
 		must(t, second(n.Add(ctx, 1)))

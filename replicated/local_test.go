@@ -49,8 +49,7 @@ func secondsAway(s *Space) (seconds int) {
 
 // The pause before a return doubles while the local daemon keeps failing. A long stay resets it.
 func TestReturnBacksOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s := c.openLocal(new(atomic.Pointer[cluster]))
 		var pauses []int
 		for _, stay := range []time.Duration{5, 5, 5, 5, 5, 5, 5, 59, 61, 5} {

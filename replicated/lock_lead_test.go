@@ -17,8 +17,7 @@ import (
 
 // A program that loses the lead stops its function, and is elected again later. Others see the leader.
 func TestLead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
 		watcher := c.openAt("c")
 		if l, err := watcher.Leader(ctx, "l"); !errors.Is(err, ErrNotFound) || l != (Leader{}) {

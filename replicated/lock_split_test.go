@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"evensong/internal/proto/update"
@@ -17,8 +16,7 @@ import (
 
 // Programs share keys, while others come, go and lose their daemons. No two work on a key at the same time.
 func TestSplit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		var mu sync.Mutex // guards all that follows
 		r := rand.New(rand.NewPCG(1, 0))
 		random := func(seconds int) time.Duration {
@@ -86,8 +84,7 @@ func TestSplit(t *testing.T) {
 
 // A worker gives up its share beside an older one. It resumes if that one has crashed, and otherwise fails.
 func TestSplitBesideOlderProgram(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, outcome := c.open(), make(chan error, 1)
 		var works atomic.Bool
 		go func() {

@@ -39,8 +39,7 @@ func TestStandIn(t *testing.T) {
 
 // A holder that gets leases, but no copy of the lock, cannot see a break. It stops before the stand-in ends.
 func TestBreakUnseen(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, operator := c.open(), c.openAt("b")
 		defer s.Close()
 		defer operator.Close()

@@ -16,8 +16,7 @@ import (
 
 // Programs get a lock one after the other, in the order in which they asked.
 func TestLockOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		var order []int
 		var last Token
 		holders := 0
@@ -63,8 +62,7 @@ func TestLockOrder(t *testing.T) {
 // A program that loses its daemons learns of it before another program gets the lock. So does one that was paused: its
 // first check of the context shows it, though no timer has run.
 func TestLockLost(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other := c.openAt("a"), c.openAt("b")
 		c.Change(func() { c.Daemons[1].Down = true }) // s cannot go there
 		var lost, taken time.Time
@@ -124,8 +122,7 @@ func TestLockLost(t *testing.T) {
 
 // A function that ignores its context, and returns too late, has lost the lock all the same.
 func TestLockLostUnnoticed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		for _, timeout := range []time.Duration{time.Hour, time.Second} {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -145,8 +142,7 @@ func TestLockLostUnnoticed(t *testing.T) {
 
 // A caller that gives up leaves no entry that others would wait for.
 func TestLockGiveUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
 		never := func(context.Context, Token) error {
 			t.Error("the function was called")
@@ -196,8 +192,7 @@ func TestLockGiveUp(t *testing.T) {
 
 // TryLock and TryLead take a free lock. They fail at once if the lock has a holder, and time out without a majority.
 func TestTryLock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
 		defer s.Close()
 		defer other.Close()
@@ -253,8 +248,7 @@ func TestTryLock(t *testing.T) {
 
 // Close ends the functions first, and waits for them. They can still use the space.
 func TestLockClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		held, waits := make(chan error), make(chan error)
 		go func() {

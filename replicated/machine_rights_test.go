@@ -56,8 +56,7 @@ func waitForNotes(t *testing.T, o *notesObject, texts int) <-chan error {
 
 // The other programs do not wait for a state machine without its right. It catches up, and answers questions again.
 func TestMachineResumes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		s := c.open(shortLog)
@@ -106,8 +105,7 @@ func holdAfterOpen(d *testwire.Daemon) func(testwire.Frame) []testwire.Frame {
 
 // A state machine can lose its right while it fetches a snapshot.
 func TestMachineResumesFetch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		o, other := openNotes(t, c.open(shortLog)), openNotes(t, c.openAt("b", shortLog))
 		c.SetRights(false, true)
 		addNotes(t, other, 20, strings.Repeat("x", 8<<10))

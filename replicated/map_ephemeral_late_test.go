@@ -101,9 +101,7 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	before := ""
 	if !u.isFirst {
 		before = "a:1"
-		if err := m.PutEphemeral(t.Context(), "a", 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.PutEphemeral(t.Context(), "a", 1))
 	}
 	time.Sleep(1100 * time.Millisecond) // no KEEP is under way
 	client, _, _ := s.sessionHolds()
@@ -154,14 +152,11 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 
 // The first ephemeral entry of a program stays, although its caller has not waited for it.
 func TestLateEphemeralStays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		defer s.Close()
 		m := openInts(t, s, "m")
-		if err := m.Put(t.Context(), "registers", 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(t.Context(), "registers", 1))
 		c.Lag(0, true)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
@@ -199,14 +194,11 @@ func (c *cluster) endSession(s *Space) {
 // A daemon that continues with a snapshot skips answers, so the answer to an earlier put can come last, or never.
 func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 	for _, forgotten := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s := c.open()
 			defer s.Close()
 			m := openInts(t, s, "m")
-			if err := m.PutEphemeral(t.Context(), "a", 1); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.PutEphemeral(t.Context(), "a", 1))
 			time.Sleep(1100 * time.Millisecond)
 			client, _, _ := s.sessionHolds()
 			c.Set(func() { c.Filter = withoutAnswers })
@@ -216,9 +208,7 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			c.Set(func() { c.Filter = nil })
-			if err := m.PutEphemeral(t.Context(), "a", 3); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.PutEphemeral(t.Context(), "a", 3))
 			if !forgotten {
 				time.Sleep(5 * time.Second)
 			}
@@ -233,8 +223,7 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 
 // A lost entry does not return after a delete that has waited in the gate.
 func TestEphemeralDeleteWaitsInGate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		defer s.Close()
 		m := openInts(t, s, "m")
@@ -242,9 +231,7 @@ func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 		if err == nil {
 			err = m.PutEphemeral(t.Context(), "a", 1)
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		time.Sleep(900 * time.Millisecond) // no KEEP is under way
 		c.endSession(s)
 		c.Lag(0, true)

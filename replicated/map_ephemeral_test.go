@@ -16,8 +16,7 @@ import (
 
 // An ephemeral entry lives as long as its program, also if that loses its daemon.
 func TestEphemeral(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.open(), c.open(), t.Context()
 		services, theirs := openInts(t, s, "services"), openInts(t, other, "services")
 		has := func(want string) {
@@ -27,9 +26,7 @@ func TestEphemeral(t *testing.T) {
 			}
 		}
 		for i, key := range []string{"a", "b", "c", "d"} {
-			if err := services.PutEphemeral(ctx, key, i+1); err != nil {
-				t.Fatal(err)
-			}
+			must(t, services.PutEphemeral(ctx, key, i+1))
 		}
 		time.Sleep(time.Minute)
 		has("a:1 b:2 c:3 d:4")
@@ -81,9 +78,7 @@ func TestEphemeralFull(t *testing.T) {
 				}
 				return nil
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 		}
 		err := m.PutEphemeral(ctx, "more", 1)
 		if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "can have 10000") {
@@ -97,13 +92,10 @@ func TestEphemeralFull(t *testing.T) {
 
 // A program that was away does not take a key from the one that has it now.
 func TestEphemeralTaken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
-		if err := m.PutEphemeral(ctx, "a", 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.PutEphemeral(ctx, "a", 1))
 		other := c.openAt("b")
 		time.Sleep(5 * time.Second)
 		c.Change(func() {
@@ -135,13 +127,10 @@ func TestEphemeralTaken(t *testing.T) {
 
 // The answer to an early question comes after the session has ended, and begun again.
 func TestEphemeralLateAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
-		if err := m.PutEphemeral(ctx, "a", 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.PutEphemeral(ctx, "a", 1))
 		time.Sleep(900 * time.Millisecond) // no question is under way
 		c.endSession(s)
 		s.mu.Lock()
@@ -160,8 +149,7 @@ func TestEphemeralLateAnswer(t *testing.T) {
 
 // The session ends for the program before it ends for others.
 func TestSessionHolds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s := c.open()
 		stop := s.keepSession()
 		for range 100 {

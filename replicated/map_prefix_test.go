@@ -20,9 +20,7 @@ import (
 func openPrefix(t *testing.T, s *Space, prefix string) *Map[int] {
 	t.Helper()
 	m, err := OpenPrefix[int](t.Context(), s, "m", prefix)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return m
 }
 
@@ -41,7 +39,7 @@ func wantText(t *testing.T, err error, text string) {
 	}
 }
 
-func must(t *testing.T, errs ...error) {
+func must(t testing.TB, errs ...error) {
 	t.Helper()
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
@@ -52,8 +50,7 @@ func second[T any](_ T, err error) error { return err }
 
 // A copy has only its prefix, also while it moves between daemons.
 func TestPrefix(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		whole := openInts(t, s, "m")
@@ -89,8 +86,7 @@ func TestPrefix(t *testing.T) {
 
 // The daemon sends only the range of the prefix.
 func TestPrefixRange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		var o frame.NativeOpenInfo
 		c.Set(func() {
 			c.Filter = func(f testwire.Frame) []testwire.Frame {
@@ -172,8 +168,7 @@ func TestPrefixAndTTLMistakes(t *testing.T) {
 
 // Errors say why the daemon has refused an update.
 func TestRefusalTexts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		wantText(t, openInts(t, s, "lock:l").Put(ctx, "k", 1), "belongs to a lock")
 		must(t, s.Lock(ctx, "l", func(context.Context, Token) error {
@@ -189,8 +184,7 @@ func TestRefusalTexts(t *testing.T) {
 
 // An ephemeral entry is compared with a copy that has its key, also after the program has closed its map.
 func TestPrefixEphemeral(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		openPrefix(t, s, "other/")

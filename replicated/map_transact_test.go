@@ -19,9 +19,7 @@ import (
 func openInts(t testing.TB, s *Space, name string) *Map[int] {
 	t.Helper()
 	m, err := OpenMap[int](t.Context(), s, name)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return m
 }
 
@@ -43,13 +41,10 @@ func transfer(ctx context.Context, accounts *Map[int], from, to string, amount i
 }
 
 func TestTransact(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		accounts, names, n := openInts(t, s, "accounts"), openLimits(t, s), s.Counter("n")
-		if err := accounts.Put(ctx, "ada", 100); err != nil {
-			t.Fatal(err)
-		}
+		must(t, accounts.Put(ctx, "ada", 100))
 		if err := transfer(ctx, accounts, "ada", "ben", 30); err != nil {
 			t.Error(err)
 		}
@@ -81,9 +76,7 @@ func TestTransact(t *testing.T) {
 			n.In(tx).Add(3)
 			return nil
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		other := c.open()
 		if all, err := openInts(t, other, "accounts").All(ctx); fmt.Sprint(all) != "map[ben:30]" || err != nil {
 			t.Error(all, err)
@@ -99,14 +92,11 @@ func TestTransact(t *testing.T) {
 
 // Another program changes an entry that a transaction has read, before it commits or while it runs.
 func TestTransactRepeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.open(), c.open(), t.Context()
 		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
 		for _, key := range []string{"a", "b"} {
-			if err := m.Put(ctx, key, 1); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.Put(ctx, key, 1))
 		}
 		// both is an update that a copy must not show by halves.
 		both := func(n int) {
@@ -178,8 +168,7 @@ func TestTransactRepeats(t *testing.T) {
 }
 
 func TestTransactMistakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m, texts := openInts(t, s, "m"), openInts(t, s, "texts")
 		elsewhere := openInts(t, c.open(), "m")
@@ -187,13 +176,9 @@ func TestTransactMistakes(t *testing.T) {
 			t.Fatal(err)
 		}
 		large, err := OpenMap[string](ctx, s, "large")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		functions, err := OpenMap[func()](ctx, s, "functions")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		must(t, m.Put(ctx, "a", 1))
 		var kept *Tx
 		for want, f := range map[string]func(tx *Tx){
@@ -244,8 +229,7 @@ func TestTransactMistakes(t *testing.T) {
 
 // If the program loses its daemon, a transaction takes effect once, or its outcome is unknown.
 func TestTransactLostSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
 		up := func(tx *Tx) error {
@@ -293,8 +277,7 @@ func TestTransactLostSession(t *testing.T) {
 
 // While a program connects again, its maps are of different moments. No transaction sees that.
 func TestTransactWaitsForCopies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
 		m.Put(ctx, "n", 1)
@@ -323,8 +306,7 @@ func TestTransactWaitsForCopies(t *testing.T) {
 
 // Transactions of one program do not fail each other's conditions all the time.
 func TestTransactInParallel(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
 		var work sync.WaitGroup
@@ -419,8 +401,7 @@ func (p *probe) peek() {
 
 // A loop over Watch gets the changes of an update one after the other. With the first of them, the copy has all.
 func TestWatchTogether(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.open(), c.open(), t.Context()
 		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
 		var work sync.WaitGroup
@@ -439,9 +420,7 @@ func TestWatchTogether(t *testing.T) {
 			}
 		})
 		for e, err := range m.Watch(ctx) {
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			all, _ := m.PeekAll()
 			for _, key := range keys[:5] {
 				if all[key] < e.Value || all[key] != all[keys[0]] {
@@ -457,14 +436,11 @@ func TestWatchTogether(t *testing.T) {
 
 // Locks and state machines make transactions without a function.
 func TestInternalTransact(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		l := &logContents{}
 		o := &object{contents: l, kind: update.Log, name: "l"}
-		if err := s.open(ctx, o); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.open(ctx, o))
 		for i := range 3 {
 			w := update.Write{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}
 			version, err := s.transact(ctx, nil, []update.Write{w})

@@ -20,8 +20,7 @@ import (
 
 // A loop receives the present entries, each change, and the differences of a later copy.
 func TestWatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other := c.open(), c.openAt("b")
 		m, theirs, ctx := openLimits(t, s), openLimits(t, other), t.Context()
 		must := func(err error) {
@@ -82,8 +81,7 @@ func TestWatch(t *testing.T) {
 // their order, and end with the same map.
 func TestWatchWithFaults(t *testing.T) {
 	for seed := range testseed.Of(t, 4, 20) {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 3)
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
 			c.SetDelay(10 * time.Millisecond)
 			writer := c.open()
 			m, ctx := openLimits(t, writer), t.Context()
@@ -146,17 +144,12 @@ func follow(t *testing.T, changes iter.Seq2[Entry[limit], error], copied map[str
 }
 
 func TestWatchEnds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m, err := OpenMap[[]string](t.Context(), s, "texts")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		large := []string{strings.Repeat("x", 1<<20-10)}
-		if err := m.Put(t.Context(), "eu", large); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(t.Context(), "eu", large))
 		n := 0
 		for _, err := range m.Watch(t.Context()) {
 			if err != nil {
@@ -166,9 +159,7 @@ func TestWatchEnds(t *testing.T) {
 				break
 			}
 			for range 9 {
-				if err := m.Put(t.Context(), "eu", large); err != nil {
-					t.Fatal(err)
-				}
+				must(t, m.Put(t.Context(), "eu", large))
 			}
 			n++
 		}
@@ -193,8 +184,7 @@ func TestWatchEnds(t *testing.T) {
 
 // Entries have their versions. Only WatchSynced marks the end of the first entries, once, and also in an empty map.
 func TestWatchSynced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
 		defer other.Close()
 		defer s.Close()

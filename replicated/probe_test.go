@@ -5,14 +5,12 @@ package replicated
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 )
 
 // Answers to reads must not postpone the retransmission of a lost update.
 func TestLostUpdateBesideReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := openInts(t, c.open(), "m")
 		must(t, m.Put(t.Context(), "k", 0))
 		c.Set(func() { c.Drop = 1 })
@@ -32,8 +30,7 @@ func TestLostUpdateBesideReads(t *testing.T) {
 
 // A space repeats a registration that was lost.
 func TestLostRegistration(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.Set(func() { c.Drop = 1 })
 		must(t, second(c.open().Counter("n").Add(t.Context(), 1)))
 	})

@@ -251,9 +251,7 @@ func testBank(t *testing.T, seed uint64) {
 		spaces[p] = s
 		x := &clerk{t, s, openInts(t, s, "has"), openInts(t, s, "owes"), &moved, &unknown}
 		if p == 0 {
-			if err := s.Transact(t.Context(), func(tx *Tx) error { x.set(tx, keys[0], money); return nil }); err != nil {
-				t.Fatal(err)
-			}
+			must(t, s.Transact(t.Context(), func(tx *Tx) error { x.set(tx, keys[0], money); return nil }))
 		}
 		for g := range 2 {
 			r := rand.New(rand.NewPCG(seed, uint64(2*p+g)))
@@ -299,8 +297,7 @@ func sumOf(all map[string]int) (sum int) {
 // copy of a program shows its updates at once, and only keys with its prefix.
 func TestPrefixCopies(t *testing.T) {
 	for seed := range testseed.Of(t, 6, 60) {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 3)
+		inCluster(t, 3, func(t *testing.T, c *cluster) {
 			c.SetDelay(10 * time.Millisecond)
 			var work sync.WaitGroup
 			for p := range uint64(3) {

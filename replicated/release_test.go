@@ -67,14 +67,11 @@ func TestMapClose(t *testing.T) {
 
 // The ephemeral entry of a closed map still returns after a lost session.
 func TestMapCloseEphemeral(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		m := openInts(t, s, "m")
-		if err := errors.Join(m.PutEphemeral(ctx, "k", 1), m.Close()); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.PutEphemeral(ctx, "k", 1), m.Close())
 		for _, cut := range []bool{true, false, true, false} {
 			synctest.Wait()
 			c.Change(func() { c.Daemons[0].Alone = cut })
@@ -94,8 +91,7 @@ func TestMapCloseEphemeral(t *testing.T) {
 
 // A panic releases the entry and the copy of a call.
 func TestPanicReleases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		for object, call := range map[string]func(){
@@ -164,9 +160,7 @@ func (h *hooked) Answer(_ Share, bytes []byte) int { return len(bytes) }
 func TestCallsInsideApply(t *testing.T) {
 	s := inRealTime(t).open()
 	o, err := OpenMachine(t.Context(), s, "m", func() *hooked { return &hooked{} })
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	results := make(chan error)
 	applyHook = func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)

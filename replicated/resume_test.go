@@ -79,8 +79,7 @@ func TestMapResumes(t *testing.T) {
 
 // A read that is under way when its copy loses the right must not return the old value.
 func TestReadBesideLostRight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		m := openInts(t, c.open(), "m")
 		c.Check(m.Put(t.Context(), "k", 1))
 		c.Change(func() { c.Outage = true })
@@ -118,8 +117,7 @@ func TestLostRightsAreQuiet(t *testing.T) {
 
 // A lock ends with the right to read it, because its holder could not see a break.
 func TestLockEndsWithRight(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		hasEnded := false
 		err := c.open().Lock(t.Context(), "l", func(held context.Context, _ Token) error {
 			c.SetRights(false, true)

@@ -43,8 +43,7 @@ func TestRoute(t *testing.T) {
 
 // Open does not wait long for daemons that are silent.
 func TestOpenBesideSilentDaemons(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			if address != "c:1" {
 				<-ctx.Done()
@@ -54,9 +53,7 @@ func TestOpenBesideSilentDaemons(t *testing.T) {
 		}
 		began := time.Now()
 		s, err := Open(t.Context(), "a:1,b:1,c:1", "test", WithClient(client.WithDialFunc(dial)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer s.Close()
 		if took := time.Since(began); took > 1100*time.Millisecond {
 			t.Errorf("Open took %v", took)
@@ -80,21 +77,16 @@ func (n narrow) Write(b []byte) (written int, err error) {
 
 // On a slow link the ping waits behind a large update. The space allows for that, and does not move for ever.
 func TestSlowLink(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 			nc, err := c.Dial(ctx, network, address)
 			return narrow{nc}, err
 		}
 		s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer s.Close()
 		m, err := OpenMap[string](t.Context(), s, "m")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		if err := m.Put(t.Context(), "k", strings.Repeat("x", 900<<10)); err != nil {
 			t.Error(err)
 		}

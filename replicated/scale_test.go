@@ -55,8 +55,7 @@ func incrementAll(ctx context.Context, m *Map[int], runs *atomic.Int64, keys ...
 func TestFairness(t *testing.T) {
 	const callers, calls = 50, 1000
 	for _, name := range []string{"Lock", "Update", "Transact", "both", "two keys", "changing keys"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			c.SetDelay(time.Millisecond)
 			s, ctx := c.open(), t.Context()
 			defer s.Close()
@@ -146,8 +145,7 @@ func TestTurnPassesOn(t *testing.T) {
 
 // Transactions that only read the same key do not wait for each other, also after a write of that key.
 func TestReadersShareKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		m := openInts(t, s, "m")
@@ -174,8 +172,7 @@ func TestReadersShareKey(t *testing.T) {
 // Waiters share one copy, and each one allocates the same however many wait. Some give up in the middle of the line.
 func TestManyWaiters(t *testing.T) {
 	cost := func(n int) (bytes uint64) {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s, ctx := c.open(), t.Context()
 			defer s.Close()
 			var before, after runtime.MemStats

@@ -35,9 +35,7 @@ func TestStaysInCluster(t *testing.T) {
 				})
 			})
 			s, err := c.tryOpen(x.given)
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer s.Close()
 			c.Set(func() {
 				c.Daemons[0].Down = true
@@ -124,8 +122,7 @@ func TestSilentAddressesDelayNoRetry(t *testing.T) {
 
 // Without a quorum, a space polls each other daemon at one address, and its own daemon only rarely.
 func TestPollsEachDaemonOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		c.Set(func() { c.Outage = true })
 		var dials atomic.Int32
 		dial := client.WithDialFunc(func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -133,9 +130,7 @@ func TestPollsEachDaemonOnce(t *testing.T) {
 			return c.Dial(ctx, network, address)
 		})
 		s, err := Open(t.Context(), "a:1,b:1,b:2", "test", WithClient(dial))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer s.Close()
 		_, err = s.Counter("n").Add(t.Context(), 1)
 		if !errors.Is(err, ErrNoMajority) || dials.Load() > 20 {

@@ -23,15 +23,12 @@ type limit struct{ PerSecond int }
 func openLimits(t testing.TB, s *Space) *Map[limit] {
 	t.Helper()
 	m, err := OpenMap[limit](t.Context(), s, "limits")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return m
 }
 
 func TestCounter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, other := c.open(), c.open()
 		ctx := t.Context()
 		for want := int64(1); want <= 3; want++ {
@@ -66,8 +63,7 @@ func TestKeyMistakes(t *testing.T) {
 }
 
 func TestMap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m, ctx := openLimits(t, s), t.Context()
 		if _, err := m.Peek("eu"); err != ErrNotFound { //nolint:errorlint // Peek does not wrap it
@@ -77,9 +73,7 @@ func TestMap(t *testing.T) {
 		if !errors.Is(err, ErrNotFound) || err.Error() != `get "eu" in map "limits": no such key` {
 			t.Error(err)
 		}
-		if err := m.Put(ctx, "eu", limit{100}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(ctx, "eu", limit{100}))
 		if v, err := m.Peek("eu"); v.PerSecond != 100 || err != nil {
 			t.Error(v, err)
 		}
@@ -121,8 +115,7 @@ func TestMap(t *testing.T) {
 
 // Updates of one program and of several do not lose each other's change.
 func TestUpdates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
 		up := func(l limit) (limit, error) { return limit{l.PerSecond + 1}, nil }
 		spaces := []*Space{c.open(), c.open(), c.open()}
@@ -145,27 +138,18 @@ func TestUpdates(t *testing.T) {
 }
 
 func TestAsync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m, ctx := openLimits(t, s), t.Context()
 		const n = 3 * maxAsync
 		for i := range n {
-			if err := m.PutAsync(ctx, keys[i%100], limit{i}); err != nil {
-				t.Fatal(err)
-			}
-			if err := s.Counter("n").AddAsync(ctx, 1); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.PutAsync(ctx, keys[i%100], limit{i}))
+			must(t, s.Counter("n").AddAsync(ctx, 1))
 		}
-		if err := m.DeleteAsync(ctx, keys[0]); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.DeleteAsync(ctx, keys[0]))
 		// Wrong: this name belongs to a map.
 		for range 12 {
-			if err := s.Counter("limits").AddAsync(ctx, 1); err != nil {
-				t.Fatal(err)
-			}
+			must(t, s.Counter("limits").AddAsync(ctx, 1))
 		}
 		err := s.Flush(ctx)
 		if err == nil || !strings.Contains(err.Error(), `add to counter "limits": an object of another kind`) ||
@@ -208,13 +192,10 @@ func editWelcome(edit func(*frame.NativeWelcomeInfo)) func(testwire.Frame) []tes
 
 // Errors of callers, and of daemons that cannot serve.
 func TestMistakes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m, ctx := openLimits(t, s), t.Context()
-		if err := m.Put(ctx, "eu", limit{1}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(ctx, "eu", limit{1}))
 		must(t, second(s.Counter("visits").Add(ctx, 1)))
 		ended, cancel := context.WithCancel(ctx)
 		cancel()
@@ -224,15 +205,11 @@ func TestMistakes(t *testing.T) {
 		_, slash := OpenMap[limit](ctx, s, "a/b")
 		_, empty := s.Counter("").Add(ctx, 1)
 		texts, err := OpenMap[string](ctx, s, "limits")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_, wrongType := texts.Peek("eu")
 		_, wrongTypes := texts.All(ctx)
 		secret, err := OpenMap[limit](ctx, s, "secret")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		c.SetRights(true, false)
 		noRight := secret.Put(ctx, "eu", limit{})
 		c.SetRights(true, true)
@@ -240,9 +217,7 @@ func TestMistakes(t *testing.T) {
 			t.Error(noRight)
 		}
 		functions, err := OpenMap[func()](ctx, s, "functions")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		wantText(t, counterAsMap, `open map "visits": "visits" in the space "test" is a counter`)
 		wantText(t, mapAsCounter, `read counter "limits": "limits" in the space "test" is a map`)
 		for want, err := range map[string]error{
@@ -285,13 +260,10 @@ func TestMistakes(t *testing.T) {
 
 // Without a majority, calls wait for 5 s. Only updates that were sent are unknown.
 func TestNoMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m, ctx := openLimits(t, s), t.Context()
-		if err := m.Put(ctx, "eu", limit{1}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(ctx, "eu", limit{1}))
 		c.Set(func() { c.Outage = true }) // the daemon has not noticed
 		start := time.Now()
 		if err := m.Put(ctx, "eu", limit{2}); !errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority) {
@@ -337,8 +309,7 @@ func TestNoMajority(t *testing.T) {
 
 // A lost session delays an update for no longer than it takes to connect.
 func TestLostSession(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s := c.open()
 		start := time.Now()
 		for i := range 10 {
@@ -366,8 +337,7 @@ func TestLostSession(t *testing.T) {
 
 // If the daemons lose an update, the space sends it and its successors again.
 func TestLostUpdate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		n := s.Counter("n")
 		n.Add(t.Context(), 1)
@@ -375,9 +345,7 @@ func TestLostUpdate(t *testing.T) {
 			start := time.Now()
 			c.Set(func() { c.Drop = 2 })
 			for range 100 {
-				if err := n.AddAsync(t.Context(), 1); err != nil {
-					t.Fatal(err)
-				}
+				must(t, n.AddAsync(t.Context(), 1))
 			}
 			if err := s.Flush(t.Context()); err != nil || time.Since(start) > time.Second/2 {
 				t.Error(err, time.Since(start))
@@ -392,8 +360,7 @@ func TestLostUpdate(t *testing.T) {
 
 // The daemons forget programs that have been idle for long. That matters only to updates that may have taken effect.
 func TestForgotten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s := c.open()
 		n := s.Counter("n")
 		n.Add(t.Context(), 1)
@@ -423,8 +390,7 @@ func TestForgotten(t *testing.T) {
 
 // A program leaves a daemon that is cut off from the others, if it needs one that is not.
 func TestLonelyDaemon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		s := c.open()
 		ctx := t.Context()
 		s.Counter("n").Add(ctx, 1)
@@ -439,8 +405,7 @@ func TestLonelyDaemon(t *testing.T) {
 
 // A daemon that hangs loses its clients after a second, and they lose nothing.
 func TestHungDaemon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s := c.open()
 		ctx := t.Context()
 		s.Counter("n").Add(ctx, 1)
@@ -465,9 +430,7 @@ func testOtherEpoch(t *testing.T, next uint64) {
 		c := newData(t, 1, began, began) // both epochs come from one bootstrap
 		s := c.open()
 		m, n, ctx := openLimits(t, s), s.Counter("n"), t.Context()
-		if err := m.Put(ctx, "eu", limit{1}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(ctx, "eu", limit{1}))
 		c.Change(func() { c.Epoch = update.Epoch(next) })
 		for w, err := range m.Watch(ctx) {
 			if err != nil {
@@ -503,8 +466,7 @@ func testOtherEpoch(t *testing.T, next uint64) {
 
 // Without a majority, many updates of one key wait together for 5 s, also if their functions refuse the old value.
 func TestRefusalsWithoutMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m := openLimits(t, s)
 		c.Change(func() { c.Outage = true })
@@ -528,13 +490,10 @@ func TestRefusalsWithoutMajority(t *testing.T) {
 // A function can take long. That does not count as waiting for a majority, also while the program has a session to
 // keep.
 func TestSlowFunction(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m, ctx := openLimits(t, s), t.Context()
-		if err := m.PutEphemeral(ctx, "here", limit{}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.PutEphemeral(ctx, "here", limit{}))
 		slow := func(l limit) (limit, error) {
 			time.Sleep(time.Minute)
 			return limit{l.PerSecond + 1}, nil
@@ -563,8 +522,7 @@ func TestSlowFunction(t *testing.T) {
 
 // Without a majority, transactions that change the same entry wait together for 5 s.
 func TestTransactionsWithoutMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m := openLimits(t, s)
 		c.Change(func() { c.Outage = true })
@@ -591,13 +549,10 @@ func TestTransactionsWithoutMajority(t *testing.T) {
 
 // An operator can forbid all updates while a program has some under way. The program does not repeat them all the time.
 func TestForbidden(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		n := s.Counter("n")
-		if _, err := n.Add(ctx, 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errorOf(n.Add(ctx, 1)))
 		c.SetRights(true, false)
 		c.SetDelay(time.Millisecond)
 		time.Sleep(time.Second)
@@ -623,13 +578,10 @@ func TestForbidden(t *testing.T) {
 func TestRoom(t *testing.T) {
 	for _, end := range []string{"late", "closed"} {
 		t.Run(end, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 1)
+			inCluster(t, 1, func(t *testing.T, c *cluster) {
 				s, ctx := c.open(), t.Context()
 				m, err := OpenMap[string](ctx, s, "m")
-				if err != nil {
-					t.Fatal(err)
-				}
+				must(t, err)
 				c.Change(func() { c.Outage = true })
 				synctest.Wait()
 				for range 9 {

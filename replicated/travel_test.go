@@ -50,14 +50,10 @@ func (l *uplink) open(t *testing.T, c *cluster) (*Space, *Map[string]) {
 		return uplinkConn{nc, l}, err
 	}
 	s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	m, err := OpenMap[string](t.Context(), s, "m")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return s, m
 }
 
@@ -87,9 +83,7 @@ func TestLinkBecomesSlow(t *testing.T) {
 		_, m := link.open(t, newCluster(t, 2))
 		for _, rate := range []int64{0, 400_000, 400_000, 400_000} {
 			link.perSecond.Store(rate)
-			if err := m.Put(t.Context(), "k", strings.Repeat("x", 1_000_000)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.Put(t.Context(), "k", strings.Repeat("x", 1_000_000)))
 		}
 		time.Sleep(time.Minute)
 		if n := link.carried.Load(); n > 6_100_000 {
@@ -109,9 +103,7 @@ func TestLargeUpdatesBesideHungDaemon(t *testing.T) {
 			defer s.keepSession()()
 			value := strings.Repeat("x", 1_000_000)
 			if measured {
-				if err := m.Put(t.Context(), "k", value); err != nil {
-					t.Fatal(err)
-				}
+				must(t, m.Put(t.Context(), "k", value))
 			}
 			time.Sleep(time.Second + tickTime/2)
 			_, until, _ := s.sessionHolds()

@@ -42,8 +42,7 @@ func gather(c *cluster, calls ...func() error) (wait func() []error) {
 
 // Calls of all kinds share an update, and each has its own outcome.
 func TestSharedOutcomes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		m, secret := openInts(t, s, "m"), openInts(t, s, "secret")
@@ -85,8 +84,7 @@ func TestSharedOutcomes(t *testing.T) {
 
 // A shared update is lost, one of its callers gives up, and the space moves to the next daemon.
 func TestSharedFailover(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		n := s.Counter("n")
@@ -115,8 +113,7 @@ func TestSharedFailover(t *testing.T) {
 
 // Many reads share a READ, but none that has left before them. Each keeps its own context.
 func TestSharedRead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		defer s.Close()
 		m := openInts(t, s, "m")
@@ -218,16 +215,10 @@ func TestReuseKeepsCallersBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCluster(t, 1).open(WithCodec(aliasCodec{}))
 		m, err := OpenMap[[]byte](t.Context(), s, "m")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		notes, mine := openNotes(t, s), bytes.Repeat([]byte("1"), 300)
-		if err := m.Put(t.Context(), "k", mine); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := notes.Do(t.Context(), "hello"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, m.Put(t.Context(), "k", mine))
+		must(t, errorOf(notes.Do(t.Context(), "hello")))
 		if bytes.Count(mine, []byte("1")) != len(mine) {
 			t.Errorf("Do has changed the caller's bytes: %q", mine)
 		}
@@ -237,13 +228,10 @@ func TestReuseKeepsCallersBytes(t *testing.T) {
 // A daemon that catches up by a snapshot skips the answer to an operation. If the registration has ended meanwhile, the
 // program must not repeat that operation.
 func TestAnswerSkipped(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		n := s.Counter("n")
-		if _, err := n.Add(t.Context(), 1); err != nil {
-			t.Fatal(err)
-		}
+		must(t, errorOf(n.Add(t.Context(), 1)))
 		registered := s.client
 		errs := make(chan error)
 		add := func() {

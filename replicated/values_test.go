@@ -19,13 +19,9 @@ func TestChangedValues(t *testing.T) {
 		exact, err1 := OpenMap[struct{ ID int64 }](ctx, s, "m")
 		m, err2 := OpenMap[object](ctx, s, "m")
 		machine, err3 := OpenMachine(ctx, s, "machine", func() *hooked { return &hooked{} })
-		if err := errors.Join(err1, err2, err3); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err1, err2, err3)
 		const id = 1234567890123456789
-		if err := exact.Put(ctx, "k", struct{ ID int64 }{id}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, exact.Put(ctx, "k", struct{ ID int64 }{id}))
 		set := func(name string, v any) error {
 			_, err := m.Update(ctx, "k", func(o object) (object, error) {
 				o[name] = v
@@ -82,9 +78,7 @@ func TestRefusalFromOldValue(t *testing.T) {
 		s, ctx := newCluster(t, 1).open(), t.Context()
 		exact, err1 := OpenMap[int64](ctx, s, "m")
 		m, err2 := OpenMap[any](ctx, s, "m")
-		if err := errors.Join(err1, err2, exact.Put(ctx, "k", 1234567890123456789)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, err1, err2, exact.Put(ctx, "k", 1234567890123456789))
 		err := s.Transact(ctx, func(tx *Tx) error {
 			v, err := m.In(tx).Get("k")
 			if v != 7.0 {
@@ -112,9 +106,7 @@ func TestAskLimits(t *testing.T) {
 		s, ctx := newCluster(t, 1).open(), t.Context()
 		name := strings.Repeat("n", update.MaxName-len(update.SnapshotSuffix))
 		o, err := OpenMachine(ctx, s, name, func() *filler { return &filler{} })
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		answers, err := Ask(ctx, o, strings.Repeat("q", update.MaxSmallValue/4))
 		if err != nil || len(answers) != 1 || len(answers[0]) != update.MaxSmallValue-2 {
 			t.Error(len(answers), err)

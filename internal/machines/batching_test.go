@@ -64,8 +64,7 @@ func (*stamps) Apply(at Moment, n int) string {
 }
 
 func TestBatchKeepsResultAndTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		o := start(c, zero[stamps], replicated.WithBatchedOperations())
 		began := time.Now()
 		perform(t, o, 1, 2)
@@ -85,8 +84,7 @@ func TestBatchKeepsResultAndTime(t *testing.T) {
 }
 
 func TestBatchesNeedAllCopies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		fresh := zero[counts[int]]
 		plain, o := start(c, fresh), start(c, fresh, replicated.WithBatchedOperations())
 		doTogether(t, plain, 1, 2)
@@ -106,8 +104,7 @@ func TestBatchesNeedAllCopies(t *testing.T) {
 }
 
 func TestBatchRefusesOneField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		start(c, zero[counts[oldRule]], replicated.WithBatchedOperations())
 		o := start(c, zero[counts[newRule]], replicated.WithBatchedOperations())
 		o.Together(3, func(i int) {
@@ -122,8 +119,7 @@ func TestBatchRefusesOneField(t *testing.T) {
 
 // Operations that fit into the data succeed, although their batch does not fit.
 func TestBatchInFullData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.SetLimit(1 << 20)
 		o := start(c, zero[counts[string]], replicated.WithBatchedOperations())
 		filler, err := replicated.OpenMap[string](t.Context(), o.space.Space, "filler")
@@ -155,8 +151,7 @@ func TestBatchWithDeadline(t *testing.T) {
 		}, false},
 		"dropped": {time.Millisecond, func(c *cluster, _ *space) { c.Change(func() { c.Drop = 1 }) }, true},
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			o := start(c, zero[counts[int]], replicated.WithBatchedOperations())
 			synctest.Wait()
 			x.delay(c, o.space)
@@ -183,8 +178,7 @@ func TestBatchWithDeadline(t *testing.T) {
 
 // A refusal ends a batch that one caller has canceled. No timeout would, because reads show that the daemons work.
 func TestCanceledBatchIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		o := start(c, zero[counts[int]], replicated.WithBatchedOperations())
 		c.SetRights(true, false)
 		c.SetDelay(100 * time.Millisecond)
@@ -206,8 +200,7 @@ func TestCanceledBatchIsRefused(t *testing.T) {
 
 // A batch without an answer may have taken effect, so its callers must not repeat their operations.
 func TestBatchWithoutAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		o := start(c, zero[counts[int]], replicated.WithBatchedOperations())
 		synctest.Wait()
 		c.Lag(0, true)
@@ -224,8 +217,7 @@ func TestBatchWithoutAnswer(t *testing.T) {
 
 // Callers wake when their copy stops. Those before a panic have their results.
 func TestBatchAtStoppedCopy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		o := start(c, newNotes, replicated.WithBatchedOperations())
 		synctest.Wait()
 		c.Change(func() { c.Drop = 1 })

@@ -4,7 +4,9 @@ package machines_test
 
 import (
 	"context"
+	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"evensong/client"
@@ -67,6 +69,11 @@ func (s *space) option(limits machines.Limits) replicated.Option {
 	})
 }
 
+// inCluster runs a test in virtual time, with a new cluster.
+func inCluster(t *testing.T, daemons int, test func(*testing.T, *cluster)) {
+	synctest.Test(t, func(t *testing.T) { test(t, newCluster(t, daemons)) })
+}
+
 // open opens a space at the first daemon.
 func (c *cluster) open(opts ...Option) *space { return c.openAt("a", opts...) }
 
@@ -111,3 +118,12 @@ func piece(at uint64, i int, value []byte) update.Write {
 	object := "album" + update.SnapshotSuffix
 	return update.Write{Do: update.WritePut, Kind: update.Log, Object: object, Key: update.PieceKey(at, i), Value: value}
 }
+
+func must(t *testing.T, errs ...error) {
+	t.Helper()
+	if err := errors.Join(errs...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func errorOf[T any](_ T, err error) error { return err }

@@ -56,9 +56,7 @@ func TestDiskMachineAsReleased(t *testing.T) {
 			}
 		})
 		dir := unpack(t, archive)
-		if err := os.RemoveAll(filepath.Join(dir, "daemon")); err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.RemoveAll(filepath.Join(dir, "daemon")))
 		inStudioAt(t, dir, daemon.Config{}, func(s *studio) {
 			s.importFile(filepath.Join("testdata", archive+".export"))
 			a, b, c := s.openAll(s.storedTape("a"), s.storedTape("b"), s.storedTape("c"))

@@ -34,8 +34,7 @@ type (
 )
 
 func TestOperationFields(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old, next := start(c, zero[counts[oldRule]]), start(c, zero[counts[newRule]])
 		_, err := old.Do(t.Context(), oldRule{netip.PrefixFrom(netip.IPv4Unspecified(), 33)})
 		if err == nil || errors.Is(err, ErrUnknown) {
@@ -117,8 +116,7 @@ func testRemovedField(t *testing.T, pages int) {
 
 // If the better writer does not react, operations fail before a snapshot drops its values.
 func TestBetterWriterHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.limits.MaxLog = 2 * minLog
 		old := start(c, zero[withFees])
 		next := start(c, zero[counts[string]])
@@ -160,8 +158,7 @@ func refuse[M machine[Op, R], Op, R any](t *testing.T, c *cluster, rule string, 
 // A value is safe from a rollback when its program closes, or a second after its operation.
 func TestRollbackKeepsField(t *testing.T) {
 	for _, crashes := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			start(c, zero[counts[string]]).space.Close()
 			unused := start(c, zero[withVisits])
 			perform(t, unused, "")
@@ -188,8 +185,7 @@ func (x *withHold) Apply(_ Moment, operation string) int {
 
 // A value is also safe from a rollback if its field has had one before, and the last snapshot has none.
 func TestRollbackKeepsRefilledField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		o := start(c, zero[withHold])
 		perform(t, o, "hold")
 		time.Sleep(time.Second)
@@ -205,8 +201,7 @@ func TestRollbackKeepsRefilledField(t *testing.T) {
 }
 
 func TestRenamedField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := start(c, zero[withFees])
 		perform(t, old, "")
 		time.Sleep(time.Second)
@@ -235,8 +230,7 @@ func TestRenamedField(t *testing.T) {
 
 // New programs agree on a field that they fill at once, although they start together beside a busy old one.
 func TestAddedField(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.SetDelay(5 * time.Millisecond)
 		old := start(c, zero[counts[string]])
 		var programs sync.WaitGroup
@@ -277,8 +271,7 @@ func TestManyFieldsInFullData(t *testing.T) {
 		B update.Envelope
 		C update.Write
 	}
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		perform(t, start(c, zero[counts[wide]]), wide{C: update.Write{Key: page}})
 		c.SetLimit(1000)
 		if !start(c, zero[counts[wide]]).IsBrief() {

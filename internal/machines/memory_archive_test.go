@@ -68,15 +68,11 @@ func (f *oddFreezer) Freeze() func(io.Writer) error {
 func unpack(t *testing.T, name string) string {
 	t.Helper()
 	archive, err := zip.OpenReader(filepath.Join("testdata", name+".zip"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
 	err = os.CopyFS(dir, archive)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return dir
 }
 

@@ -21,15 +21,12 @@ import (
 
 // Programs answer for their shares. A question survives the end of one of them.
 func TestAsk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		leaves := c.open()
 		a, b, gone := openNotes(t, c.open()), openNotes(t, c.open()), openNotes(t, leaves)
 		synctest.Wait() // Ask divides the work among the programs that its own copy knows
 		for i := range 30 {
-			if _, err := a.Do(t.Context(), note{Text: fmt.Sprint(i)}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(a.Do(t.Context(), note{Text: fmt.Sprint(i)})))
 		}
 		ask := func(ctx context.Context, want string) {
 			t.Helper()
@@ -58,8 +55,7 @@ func TestAsk(t *testing.T) {
 
 // A question is removed, also if its caller does not learn whether it was asked.
 func TestAskUnknown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		o := openNotes(t, c.open())
 		c.Set(func() { c.Daemons[0].Holds = []frame.NativeType{frame.NativeAnswer} })
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
@@ -80,8 +76,7 @@ func TestAskUnknown(t *testing.T) {
 // While operations continue and daemons lag, all answers are about the same state. It includes all operations that
 // ended before the question.
 func TestAskOneState(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		c.SetDelay(20 * time.Millisecond)
 		var all []*object[*notes, note, int]
 		for i := range 3 {

@@ -76,9 +76,7 @@ func TestOrphanedPieces(t *testing.T) {
 		addPages(t, o, 17)
 		for i := range 8 {
 			orphan := piece(o.Usage().Base+1, i, make([]byte, machines.PieceBytes))
-			if _, err := o.space.inside.Host().Transact(t.Context(), nil, []update.Write{orphan}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(o.space.inside.Host().Transact(t.Context(), nil, []update.Write{orphan})))
 		}
 		time.Sleep(2 * machines.BudgetInterval)
 		if got := problemText(o.space); got != "" || c.Size() > 2*minLog {
@@ -90,8 +88,7 @@ func TestOrphanedPieces(t *testing.T) {
 
 // A machine that has filled the data continues when an operation has made its state smaller.
 func TestShrinkingInFullData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.SetLimit(4 << 20)
 		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
 		var err error
@@ -109,8 +106,7 @@ func TestShrinkingInFullData(t *testing.T) {
 
 // A machine that is too small for regular measurements also notices a raised limit.
 func TestSmallMachineInFullData(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.SetLimit(1 << 20)
 		o := openAlbum(t, c.open(), new(albumFaults).newAlbum)
 		var err error

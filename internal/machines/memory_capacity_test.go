@@ -23,9 +23,7 @@ func checkCapacity(t *testing.T, s *space) {
 	if err == nil {
 		err = m.Put(t.Context(), "k", strings.Repeat("x", size))
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	capacity, err := s.inside.Capacity(t.Context())
 	free, limit := capacity.Bytes()
 	hasWrite := limit-free > size && limit-free < 2*size
@@ -47,9 +45,7 @@ func TestCapacityWithRightsToOneSpace(t *testing.T) {
 		cfg := daemon.Config{Voters: []string{"d"}, DataLimit: 300 << 20, AccessRules: "allow read,change space=shop"}
 		s, err := &space{}, error(nil)
 		s.Space, err = testdaemon.New(t).Start(cfg).Open(testwait.Context(t), "shop", s.option(machines.Limits{}))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		checkCapacity(t, s)
 	})
 }

@@ -51,9 +51,7 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 		for errors.Is(err, ErrUnknown) || errors.Is(err, ErrNoMajority) {
 			o, err = openMachine(t.Context(), s, "order", func() *order { return &order{} })
 		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return o
 	}
 	var mu sync.Mutex

@@ -12,8 +12,7 @@ import (
 // An operation can be refused before the copy knows what has become of its state machine. Its error has the reason.
 func TestLateOperationHasReason(t *testing.T) {
 	for isReplaced, want := range map[bool]string{false: "was deleted", true: "has begun anew"} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s := c.open()
 			away, cable := c.openOverCable()
 			o := openNotes(t, away)
@@ -25,9 +24,7 @@ func TestLateOperationHasReason(t *testing.T) {
 			}()
 			synctest.Wait()
 			err := s.DeleteMachine(t.Context(), "notes")
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if isReplaced {
 				openNotes(t, s)
 			}

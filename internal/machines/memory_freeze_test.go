@@ -331,8 +331,7 @@ func TestStreamGivesUp(t *testing.T) {
 
 // The test of a snapshot does not roll back memory that all states share.
 func TestLinkedStates(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		shared := map[int]string{}
 		var f albumFaults
 		o := openAlbum(t, c.open(), func() *album { return &album{shared, &f} })

@@ -84,8 +84,7 @@ func (x *registry) Freeze() func(io.Writer) error {
 // Programs that start together get one initial state, also if it is large, or its first writer has crashed.
 func TestOneInitialState(t *testing.T) {
 	for seed := range testseed.Of(t, 6, 60) {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			c.SetDelay(time.Duration(seed/3%2) * 10 * time.Millisecond)
 			fresh := func() *registry { return &registry{id: rand.Text(), padding: int(min(seed%3, 1)) << 20} }
 			if seed%3 == 2 {
@@ -210,8 +209,7 @@ func (s *textSum) Apply(_ Moment, n int) string { s.Sum += n; return "done" }
 
 // A release that has run beside one with other results opens alone again.
 func TestResultTypeAfterDeploy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := start(c, zero[quietSum])
 		perform(t, old, 1, 2)
 		next := start(c, zero[textSum])
@@ -229,8 +227,7 @@ func TestResultTypeAfterDeploy(t *testing.T) {
 
 // Two releases that open together agree, also if no recorded result tells them apart.
 func TestChangedApplyAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, cable := c.openOverCable()
 		old, err := openMachine(t.Context(), s, "service", drifting(0))
 		c.Check(err)
@@ -254,8 +251,7 @@ func TestChangedApplyAlone(t *testing.T) {
 
 // After a known difference, a copy waits for the snapshot. Otherwise a silent program delays it for a limited time.
 func TestSilentDonor(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := start(c, drifting(0))
 		perform(t, old, 13, 1)
 		resume := old.Pause()
@@ -280,8 +276,7 @@ func TestSilentDonor(t *testing.T) {
 
 // After a rise of the version, no program needs the old rules.
 func TestSnapshotAfterRise(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := c.mustOpenRuled(1)
 		perform(t, old, 1)
 		old.space.Close()
@@ -297,8 +292,7 @@ func TestSnapshotAfterRise(t *testing.T) {
 
 // Another program writes that snapshot if its writer leaves.
 func TestWriterLeavesAfterRise(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := c.mustOpenRuled(1)
 		perform(t, old, 1)
 		old.space.Close()
@@ -320,8 +314,7 @@ func TestWriterLeavesAfterRise(t *testing.T) {
 
 // A busy copy is not taken for a crashed one.
 func TestBusyWitness(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := start(c, drifting(0))
 		perform(t, old, 1, 13)
 		time.AfterFunc(10*time.Second, old.Pause())
@@ -341,8 +334,7 @@ func (s slowStore) Apply(at Moment, n int) int {
 
 // A repeated OpenMachine waits for the Apply of the first attempt, which would change the restored store.
 func TestRetryWithSharedStore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		old := start(c, drifting(0))
 		perform(t, old, 5)
 		old.space.Close()

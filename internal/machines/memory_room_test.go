@@ -41,9 +41,7 @@ func (b *bulk) Restore(r io.Reader) error {
 func openBulk(t *testing.T, s *space, size int, refuses *atomic.Bool) func() error {
 	t.Helper()
 	o, err := openMachine(t.Context(), s, "bulk", func() *bulk { return &bulk{next: size, refuses: refuses} })
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	operation := make([]byte, 384<<10) // base64 adds a third
 	return func() error {
 		_, err := o.Do(t.Context(), operation)
@@ -98,8 +96,7 @@ func TestFullLog(t *testing.T) {
 // A snapshot without room leaves no pieces behind.
 func TestSnapshotWithoutRoom(t *testing.T) {
 	testlong.Test(t, "large data")
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.SetLimit(6 << 20)
 		do := openBulk(t, c.open(), 8<<20, new(atomic.Bool))
 		for i := range 8 {
@@ -114,18 +111,13 @@ func TestSnapshotWithoutRoom(t *testing.T) {
 // A young log grows to YoungLog before a snapshot, and an idle one is still replaced after snapshotPeriod.
 func TestSnapshotsFollowTime(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.limits = machines.DefaultLimits()
 		o, err := openMachine(t.Context(), c.open(), "tally", func() *lengths { return &lengths{} })
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		write := func(bytes int, pause time.Duration) (snapshots, longest int) {
 			for base := o.Usage().Base; bytes > 0; bytes -= minLog / 4 {
-				if _, err := o.Do(t.Context(), strings.Repeat("x", minLog/4)); err != nil {
-					t.Fatal(err)
-				}
+				must(t, errorOf(o.Do(t.Context(), strings.Repeat("x", minLog/4))))
 				time.Sleep(pause)
 				u := o.Usage()
 				if u.Base != base {

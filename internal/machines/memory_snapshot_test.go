@@ -40,8 +40,7 @@ func newTallies() *tallies { return &tallies{ByName: map[string]*int{}} }
 // Copies that were restored at different positions stay equal, and each of them can write the next snapshot. A damaged
 // side table is an error.
 func TestSideTable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		var copies []*object[*tallies, string, int]
 		for i := range 60 {
 			if i%20 == 0 {
@@ -83,8 +82,7 @@ type widerTallies struct {
 
 // A type that gets its own format keeps the sharing of the stored snapshot. With other fields, it does not open.
 func TestFormatAddedLater(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		addPages(t, openAlbum(t, c.open(), newTallies), 20)
 		own := openAlbum(t, c.open(), func() *ownTallies { return &ownTallies{} })
 		if sum := addPages(t, own, 1); sum != 21 {

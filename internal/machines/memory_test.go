@@ -88,16 +88,13 @@ func openNotes(t *testing.T, s *space) *object[*notes, note, int] {
 
 func (c *cluster) length(t *testing.T, o *object[*notes, note, int]) (n int) {
 	t.Helper()
-	if err := o.Read(t.Context(), func(m *notes) { n = len(m.Texts) }); err != nil {
-		t.Fatal(err)
-	}
+	must(t, o.Read(t.Context(), func(m *notes) { n = len(m.Texts) }))
 	return n
 }
 
 // Each operation takes effect once, at one place of the order, and its sender gets the result of that place.
 func TestMachine(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		c.SetDelay(3 * time.Millisecond)
 		a, b := openNotes(t, c.open()), openNotes(t, c.open())
 		var work sync.WaitGroup
@@ -132,8 +129,7 @@ func TestMachine(t *testing.T) {
 
 // The log of a state machine stays short, and a program that comes late gets the whole state.
 func TestMachineSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 2)
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		a, b := openNotes(t, c.open()), openNotes(t, c.open())
 		long := strings.Repeat("x", 20<<10)
 		for i := range 200 { // 4 MiB
@@ -160,8 +156,7 @@ func TestMachineSnapshot(t *testing.T) {
 
 // A program dies while it writes a snapshot. Another one writes the next.
 func TestMachineDeadWriter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		dies := c.open()
 		a, b := openNotes(t, dies), openNotes(t, c.open())
 		c.SetDelay(2 * time.Millisecond)
@@ -169,9 +164,7 @@ func TestMachineDeadWriter(t *testing.T) {
 		done := 0
 		first := c.Len("notes" + update.SnapshotSuffix)
 		for ; !a.IsStoring(); done++ {
-			if _, err := a.Do(t.Context(), long); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(a.Do(t.Context(), long)))
 			synctest.Wait()
 		}
 		for c.Len("notes"+update.SnapshotSuffix) == first {
@@ -188,9 +181,7 @@ func TestMachineDeadWriter(t *testing.T) {
 		}
 		for range 150 {
 			time.Sleep(50 * time.Millisecond)
-			if _, err := b.Do(t.Context(), long); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(b.Do(t.Context(), long)))
 			done++
 		}
 		time.Sleep(10 * time.Second)
@@ -212,9 +203,7 @@ func TestMachineAway(t *testing.T) {
 		for round := range 3 {
 			c.Cut(0)
 			for range 60 {
-				if _, err := b.Do(t.Context(), note{Text: long}); err != nil {
-					t.Fatal(err)
-				}
+				must(t, errorOf(b.Do(t.Context(), note{Text: long})))
 			}
 			time.Sleep(time.Duration(round) * 5 * time.Second)
 			if n := c.length(t, a); n != 60*(round+1) {
@@ -232,14 +221,11 @@ func TestMachineAway(t *testing.T) {
 
 // Only the first program uses its new state. A later one with another new state continues with the data.
 func TestMachineFresh(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		for begin := range 3 {
 			s := c.open()
 			o, err := openMachine(t.Context(), s, "sum", func() *plainSum { return &plainSum{Sum: 100 * (begin + 1)} })
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if n, err := o.Do(t.Context(), 1); n != 101+begin || err != nil {
 				t.Errorf("program %d: %d, %v", begin, n, err)
 			}
@@ -255,14 +241,11 @@ func (s *plainSum) Apply(_ Moment, n int) int { s.Sum += n; return s.Sum }
 
 // A panic in Apply stops the copy, and names the operation. The program continues.
 func TestMachinePanic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		o := openNotes(t, s)
 		_, err := o.Do(t.Context(), note{Text: "a"})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_, err = o.Do(t.Context(), note{Text: "b", Fail: true})
 		for _, part := range []string{`"Text":"b"`, "memory_test.go", "out of range", "; fix Apply"} {
 			if !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), part) {
@@ -294,8 +277,7 @@ func TestMachinePanic(t *testing.T) {
 // Questions do not wait for a copy that has stopped, while its program continues with another one. The copy may have
 // stopped without a majority.
 func TestMachineOpenedAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		a, b := openNotes(t, s), openNotes(t, c.open())
 		c.Change(func() { c.Outage = true })
@@ -316,15 +298,12 @@ func TestMachineOpenedAgain(t *testing.T) {
 // program does not count.
 func TestDeleteMachine(t *testing.T) {
 	for _, size := range []int{1, 40 << 10} { // without and with a snapshot
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s := c.open()
 			other, cable := c.openOverCable()
 			a, b := openNotes(t, s), openNotes(t, other)
 			for range 60 {
-				if _, err := b.Do(t.Context(), note{Text: strings.Repeat("x", size)}); err != nil {
-					t.Fatal(err)
-				}
+				must(t, errorOf(b.Do(t.Context(), note{Text: strings.Repeat("x", size)})))
 			}
 			cable.Pull()
 			late := make(chan error)
@@ -333,9 +312,7 @@ func TestDeleteMachine(t *testing.T) {
 				late <- err
 			}()
 			synctest.Wait()
-			if err := s.DeleteMachine(t.Context(), "notes"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, s.DeleteMachine(t.Context(), "notes"))
 			if _, err := a.Do(t.Context(), note{}); !errors.Is(err, ErrStopped) {
 				t.Errorf("a deleted state machine takes an operation: %v", err)
 			}
@@ -365,17 +342,14 @@ func TestDeleteMachine(t *testing.T) {
 
 // A copy with other results stops. Opened again, it has the state of the others.
 func TestMachineDiffers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		a, b := openNotes(t, s), openNotes(t, c.open())
 		a.Do(t.Context(), note{Text: "first"})
 		synctest.Wait()
 		a.state().broken = true
 		for range 3 {
-			if _, err := b.Do(t.Context(), note{Text: "second"}); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(b.Do(t.Context(), note{Text: "second"})))
 		}
 		synctest.Wait()
 		_, err := a.Do(t.Context(), note{})
@@ -410,21 +384,16 @@ func (d *drift) Restore(r io.Reader) error  { _, err := fmt.Fscan(r, &d.Sum); re
 
 // A copy that would differ again after the same operations begins with the state of the others.
 func TestMachineAgrees(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		open := func(s *space, wrong int) *object[*drift, int, int] {
 			o, err := openMachine(t.Context(), s, "drift", func() *drift { return &drift{wrong: wrong} })
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return o
 		}
 		s := c.open()
 		a, b := open(s, 1), open(c.open(), 0)
 		for _, n := range []int{1, 13, 2} {
-			if _, err := b.Do(t.Context(), n); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(b.Do(t.Context(), n)))
 		}
 		synctest.Wait()
 		if err := a.Read(t.Context(), func(*drift) {}); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "(13)") {
@@ -459,8 +428,7 @@ func (r *ruled) Restore(in io.Reader) error { _, err := fmt.Fscan(in, &r.Sum); r
 
 // New rules come into force when all programs know them. An older program cannot come back then.
 func TestMachineVersion(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		open := func(s *space, version int) (*object[*ruled, int, int], error) {
 			return openMachine(t.Context(), s, "ruled", func() *ruled { return &ruled{version: version} })
 		}
@@ -472,13 +440,9 @@ func TestMachineVersion(t *testing.T) {
 		}
 		one, two := c.open(), c.open()
 		a, err := open(one, 0)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		b, err := open(two, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		do(a, 1)
 		do(b, 2)
 		one.Close()
@@ -555,23 +519,16 @@ func newStock(onShelf, empty bool) func() *stock {
 
 // A copy does not continue with entries that its snapshot does not have.
 func TestRestoreKeeps(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		first := c.open()
 		o, err := openMachine(t.Context(), first, "stock", newStock(false, true))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		long := strings.Repeat("x", 60<<10)
 		for _, sold := range append(slices.Repeat([]string{long}, 30), "pear") {
-			if _, err := o.Do(t.Context(), sold); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(o.Do(t.Context(), sold)))
 		}
 		for range 30 {
-			if _, err := o.Do(t.Context(), long); err != nil {
-				t.Fatal(err)
-			}
+			must(t, errorOf(o.Do(t.Context(), long)))
 		}
 		synctest.Wait()
 		_, err = openMachine(t.Context(), c.open(), "stock", newStock(true, true))

@@ -25,17 +25,14 @@ func addNotes(t *testing.T, o *object[*notes, note, int], n int, text string) {
 	t.Helper()
 	for range n {
 		_, err := o.Do(t.Context(), note{Text: text})
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 	}
 	synctest.Wait()
 }
 
 // Wait returns with the operation that makes its condition true. It outlasts outages, and does not poll.
 func TestWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		a, b := openNotes(t, c.open()), openNotes(t, c.open())
 		if len(waitForNotes(t, a, 0)) == 0 {
 			t.Error("Wait waits for a condition that holds")
@@ -77,8 +74,7 @@ func TestWait(t *testing.T) {
 // Each end of a copy closes Done and ends Wait, with the same reason as Err.
 func TestDone(t *testing.T) {
 	for name, want := range map[string]error{"panic": ErrStopped, "delete": ErrStopped, "close": client.ErrClosed} {
-		synctest.Test(t, func(t *testing.T) {
-			c := newCluster(t, 1)
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s := c.open()
 			o, other := openNotes(t, s), openNotes(t, c.open())
 			waited := waitForNotes(t, o, 1)

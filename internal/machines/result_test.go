@@ -8,7 +8,6 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"evensong/replicated"
 )
@@ -27,8 +26,7 @@ func (*oracle) Answer(_ Share, name string) any { return oracleValues[name] }
 
 // No result changes in silence, and the copies agree although only the caller's one inspects a result.
 func TestResultsKeepContent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
 		fresh := func() *oracle { return &oracle{} }
 		a, errA := openMachine(ctx, c.open(), "oracle", fresh)

@@ -63,9 +63,7 @@ func TestHeldVersion(t *testing.T) {
 
 		b.SetAnnouncing(true) // it is slow to renew its entry
 		err = errors.Join(a.Upgrade(ctx), a.Upgrade(ctx))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		wantVersion(t, "PERMITTED: after the upgrade", 2, a, b, eager)
 		_, err = c.openRuled(1, replicated.WithHeldVersion())
 		if !errors.Is(err, ErrStopped) {
@@ -88,8 +86,7 @@ type offer struct {
 // A program holds its version back also while the others do not know of it. After an upgrade, its entry offers the
 // version: released programs read nothing else.
 func TestHeldVersionEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 1)
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		_ = c.mustOpenRuled(1).space.Close()
 		o := c.mustOpenRuled(2, replicated.WithHeldVersion())
 		o.SetAnnouncing(true)
@@ -111,9 +108,7 @@ func TestHeldVersionEntry(t *testing.T) {
 				}
 			})
 			err = errors.Join(err, o.Upgrade(t.Context()))
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 		}
 	})
 }
