@@ -189,11 +189,7 @@ func TestHostOfAbsentVoter(t *testing.T) {
 	cfg.Me.Inc += 2
 	cfg.KnownVoters = c.nodes[0].m.order.Gate().KnownVoters()
 	c.Hosts[1] = nil
-	m, err := New(cfg, c.Rand, c.Now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.boot(0, m)
+	c.boot(0, cfg, c.Rand)
 	c.Pass(2 * time.Second)
 	c.wantHost("after a restart", virtual.Address(1).Addr(), true)
 	c.reconfigure(0, func(cfg *Config) { cfg.Listed = []string{"a"} })

@@ -121,14 +121,8 @@ func TestRefusedOpen(t *testing.T) {
 	c, _, _ := guarded(t, rulesOf("", access.Open))
 	n := c.nodes[0]
 	for range 2 {
-		id := n.m.HandleAccept(c.Now, false, netip.MustParseAddrPort("192.0.2.9:5"), &n.fx)
-		k := &testConn{id: id}
-		n.conns[id] = k
-		choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n.m.HandleInput(c.Now, id, append([]byte("\x04\x04\x00\x01\x01w"), choice...), &n.fx)
+		k := c.dialFrom(0, otherHost)
+		n.m.HandleInput(c.Now, k.id, append([]byte("\x04\x04\x00\x01\x01w"), nullChoice...), &n.fx)
 		said := ""
 		for _, note := range n.fx.Notes {
 			said += fmt.Sprintln(note.Text, note.Attrs)
@@ -149,11 +143,7 @@ func TestRefusedOpen(t *testing.T) {
 func TestRefusedBehindHandshake(t *testing.T) {
 	c, _, _ := guarded(t, rulesOf("*", access.Join))
 	k := c.dial(0)
-	choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.send(k, append(append([]byte("\x04\x04\x00\x01\x01w"), choice...), frame.AppendJoin(nil, "#w#a", "g")...))
+	c.send(k, frame.AppendJoin(append([]byte("\x04\x04\x00\x01\x01w"), nullChoice...), "#w#a", "g"))
 	const handshake = "\x05NULL \x01\x04\x04\x00\x04#w#a"
 	if !strings.HasPrefix(string(k.got), handshake) {
 		t.Fatalf("got %q", k.got)
@@ -209,15 +199,9 @@ func TestHandleUser(t *testing.T) {
 	rules := &access.Rules{Deny: true, List: []access.Rule{{Allow: true, Points: access.AllPoints, UID: []access.UIDs{{Low: 1000, High: 1000}}}}}
 	c.setAccess(0, rules, session.Null())
 	for uid, want := range map[uint32]string{1000: "", 1001: session.ReasonRules.String()} {
-		id := n.m.HandleAccept(c.Now, true, netip.AddrPort{}, &n.fx)
-		k := &testConn{id: id}
-		n.conns[id] = k
-		n.m.HandleUser(id, uid)
-		choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.send(k, append([]byte("\x04\x04\x00\x00\x01w"), choice...))
+		k := c.accept(0, true, netip.AddrPort{})
+		n.m.HandleUser(k.id, uid)
+		c.send(k, append([]byte("\x04\x04\x00\x00\x01w"), nullChoice...))
 		if k.reason != want {
 			t.Errorf("user %d: %q", uid, k.reason)
 		}
@@ -229,13 +213,7 @@ func TestHandleUser(t *testing.T) {
 // TestReconfigureRules: a reload puts new rules in force for clients that are here, and lets them stay.
 func TestReconfigureRules(t *testing.T) {
 	c, x, y := guarded(t, nil)
-	n := c.nodes[0]
-	next := n.m.cfg
-	next.Session = session.Config{Methods: []session.AuthMethod{session.Null()}, Rules: rulesOf("", access.Open, access.Multicast)}
-	if err := n.m.Reconfigure(c.Now, next, &n.fx); err != nil {
-		t.Fatal(err)
-	}
-	c.after(0)
+	c.setAccess(0, rulesOf("", access.Open, access.Multicast), session.Null())
 	c.send(x, frame.AppendMulticast(nil, "#x#a", frame.MulticastType(evs.FIFO, false), 0, []string{"chat"}, nil))
 	c.Pass(100 * time.Millisecond)
 	if got := c.messages(x); len(got) != 1 || got[0].Type.Kind() != frame.KindReject || x.closed {

@@ -56,11 +56,7 @@ func newSolo(t testing.TB) *solo {
 		s.ids = append(s.ids, id)
 		user := fmt.Sprintf("u%d", i)
 		s.input(id, append([]byte{4, 4, 0, 1, byte(len(user))}, user...))
-		choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.input(id, choice)
+		s.input(id, nullChoice)
 		s.input(id, frame.AppendJoin(nil, "#"+user+"#a", "chat"))
 	}
 	if n := len(m.Groups().Members("chat")); n != soloMembers {

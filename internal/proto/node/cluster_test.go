@@ -87,11 +87,7 @@ func newTunedCluster(t *testing.T, tune func(*Config), names ...string) *cluster
 		cfg := Config{Me: evs.ProcID{Rank: uint16(i), Name: name, Inc: evs.Incarnation(1000 + i)}, Cluster: "test", Peers: peers, Accelerated: true}
 		cfg.NewCluster = true
 		tune(&cfg)
-		m, err := New(cfg, rand.New(rand.NewPCG(1, uint64(i))), 0)
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.boot(i, m)
+		c.boot(i, cfg, rand.New(rand.NewPCG(1, uint64(i))))
 	}
 	c.Run(time.Second)
 	for i, n := range c.nodes {
@@ -103,11 +99,25 @@ func newTunedCluster(t *testing.T, tune func(*Config), names ...string) *cluster
 }
 
 // boot starts node i.
-func (c *cluster) boot(i int, m *Machine) {
+func (c *cluster) boot(i int, cfg Config, random *rand.Rand) *Machine {
+	c.t.Helper()
+	m, err := New(cfg, random, c.Now)
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	n := &testNode{c: c, i: i, m: m, serve: dataserver.New(uint64(m.cfg.Me.Inc) << 32), conns: map[uint64]*testConn{}}
 	c.nodes[i], c.Hosts[i] = n, n
 	m.Start(c.Now, &n.fx)
 	c.after(i)
+	return m
+}
+
+// reboot starts daemon i again, without its data.
+func (c *cluster) reboot(i int, change func(*Config)) *Machine {
+	cfg := c.nodes[i].m.cfg
+	cfg.Me.Inc += 1000
+	change(&cfg)
+	return c.boot(i, cfg, rand.New(rand.NewPCG(2, uint64(i))))
 }
 
 func (n *testNode) Deadline() time.Duration { return n.m.Deadline() }
@@ -133,6 +143,14 @@ func (n *testNode) apply() {
 		var out dataserver.Effects
 		n.serve.HandleInputs(n.c.Now, done, &out)
 		n.m.HandleDataEffects(n.c.Now, done, &out, &n.fx)
+	}
+}
+
+// catchUp lets package dataserver handle inputs until none is left.
+func (n *testNode) catchUp() {
+	for len(n.handed) > 0 {
+		n.apply()
+		n.c.after(n.i)
 	}
 }
 
@@ -244,8 +262,13 @@ func (c *cluster) sip(k *testConn, most int) {
 func (c *cluster) dial(i int) *testConn { return c.dialFrom(i, netip.MustParseAddr("127.0.0.1")) }
 
 func (c *cluster) dialFrom(i int, host netip.Addr) *testConn {
+	return c.accept(i, false, netip.AddrPortFrom(host, 9))
+}
+
+// accept gives node i a new connection.
+func (c *cluster) accept(i int, isUnix bool, peer netip.AddrPort) *testConn {
 	n := c.nodes[i]
-	id := n.m.HandleAccept(c.Now, false, netip.AddrPortFrom(host, 9), &n.fx)
+	id := n.m.HandleAccept(c.Now, isUnix, peer, &n.fx)
 	k := &testConn{node: i, id: id}
 	n.conns[id] = k
 	c.after(i)
@@ -271,6 +294,9 @@ func (c *cluster) connect(i int, user string, membership bool) *testConn {
 	return c.greet(c.dial(i), user, membership)
 }
 
+// nullChoice chooses the authentication method NULL, whose name always fits.
+var nullChoice, _ = frame.AppendAuthChoice(nil, frame.AuthNull)
+
 // greet makes the handshake of a new connection.
 func (c *cluster) greet(k *testConn, user string, membership bool) *testConn {
 	c.t.Helper()
@@ -279,11 +305,7 @@ func (c *cluster) greet(k *testConn, user string, membership bool) *testConn {
 		b[3] = 1
 	}
 	c.send(k, append(b, user...))
-	choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.send(k, choice)
+	c.send(k, nullChoice)
 	if len(k.got) == 0 || len(k.got) < int(k.got[0])+3 || k.got[1+k.got[0]] != 1 { // after the list of methods
 		c.t.Fatalf("connect %q: got % x", user, k.got)
 	}

@@ -22,10 +22,7 @@ func (h CommitTimes) above(bound time.Duration) (n uint64) {
 
 // A daemon counts the updates of its own clients, with the wait for the disks, and also after a membership change.
 func TestCommitTimes(t *testing.T) {
-	names := []string{"a", "b", "c"}
-	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.DataDurable = names, true
-	}, names...)
+	c := durableCluster(t, "a", "b", "c")
 	write := func() {
 		for i, n := range c.nodes {
 			_, mark := n.m.Replica().Since(replica.Mark{})

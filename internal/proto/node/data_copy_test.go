@@ -3,7 +3,6 @@
 package node
 
 import (
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -23,13 +22,7 @@ func slowCopy(t *testing.T, tune func(*Config)) (c *cluster, receiver *Machine, 
 	}, "a", "b", "c")
 	write := c.writer()
 	write(0, 2, true)
-	cfg := c.nodes[2].m.cfg
-	cfg.Me.Inc += 1000
-	receiver, err := New(cfg, rand.New(rand.NewPCG(2, 2)), c.Now)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.boot(2, receiver)
+	receiver = c.reboot(2, func(*Config) {})
 	return c, receiver, func() { write(0, 1, true) }
 }
 

@@ -155,9 +155,7 @@ func TestGuardAfterPartition(t *testing.T) {
 			for range 100 {
 				c.Pass(20 * time.Millisecond)
 				for _, i := range nodes {
-					for n := c.nodes[i]; len(n.handed) > 0; c.after(i) {
-						n.apply()
-					}
+					c.nodes[i].catchUp()
 				}
 			}
 		}
@@ -209,11 +207,8 @@ func TestGuardAtUnixSocket(t *testing.T) {
 	c := dataCluster(t, "a")
 	c.announcePort(0, true)
 	ask := func(uid uint32, request string) bool {
-		n := c.nodes[0]
-		k := &testConn{id: n.m.HandleAccept(c.Now, true, netip.AddrPort{}, &n.fx)}
-		n.m.HandleUser(k.id, uid)
-		n.conns[k.id] = k
-		c.after(0)
+		k := c.accept(0, true, netip.AddrPort{})
+		c.nodes[0].m.HandleUser(k.id, uid)
 		name := fmt.Sprint("u", k.id)
 		c.greet(k, name, false)
 		c.askPlain(k, "#"+name+"#a", `{"space":"etcd",`+request+`}`)

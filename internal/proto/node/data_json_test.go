@@ -102,10 +102,7 @@ func TestAsksUnderRules(t *testing.T) {
 // TestNoRights: a client without a right to data can neither register nor disturb the registrations of others.
 func TestNoRights(t *testing.T) {
 	c := dataCluster(t, "a")
-	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
-	c.dataEvents(x)
+	x := c.dialRegistered("x")
 	client := c.registration(77)
 	c.setAccess(0, &access.Rules{List: []access.Rule{{Points: access.PointsOf(access.Join), Group: []access.Pattern{"secret"}}}}, session.Null())
 	o := update.Operation{Client: client, Number: 1, Space: "main", Object: "m"}
@@ -304,9 +301,7 @@ func TestAsksUnderFaults(t *testing.T) {
 // A request waits for a majority while an operator recovers the data. The answer belongs to this request, not to an
 // older one, which the daemon applies again.
 func TestAskAcrossRecovery(t *testing.T) {
-	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters = []string{"a", "b", "c"}
-	}, "a", "b", "c")
+	c := dataCluster(t, "a", "b", "c")
 	c.Pass(time.Second)
 	a, x := c.nodes[0], c.connect(0, "x", true)
 	c.askPlain(x, "#x#a", `{"id":"old","do":"put","map":"m","key":"old","value":1}`)

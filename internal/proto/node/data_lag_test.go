@@ -26,9 +26,7 @@ func TestLagUnderLoad(t *testing.T) {
 }
 
 func TestUnreadyWhileBehind(t *testing.T) {
-	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters = []string{"a"}
-	}, "a")
+	c := dataCluster(t, "a")
 	n := c.nodes[0]
 	x := c.dialData(0, "x")
 	c.lags = true
@@ -39,10 +37,7 @@ func TestUnreadyWhileBehind(t *testing.T) {
 			t.Errorf("at %v, the reason is %q", c.Now, why)
 		}
 	}
-	for len(n.handed) > 0 {
-		n.apply()
-		c.after(0)
-	}
+	n.catchUp()
 	if why := n.m.DataUnready(c.Now).String(); why != "" {
 		t.Errorf("the state has caught up, but %s", why)
 	}

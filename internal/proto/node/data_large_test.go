@@ -43,8 +43,7 @@ func (c *cluster) putLarge(keys string) {
 	for _, key := range []byte(keys) {
 		calls = append(calls, putCall(key, largeValue))
 	}
-	c.nodes[0].m.HandleCalls(c.Now, calls, &c.nodes[0].fx)
-	c.after(0)
+	c.startCalls(calls...)
 	c.Pass(200 * time.Millisecond)
 	for _, call := range calls {
 		if call.Finish() != nil || call.Result == nil {
@@ -64,9 +63,7 @@ type largeReader struct {
 
 func (c *cluster) openStore(number uint32) *largeReader {
 	r := &largeReader{nativeConn: c.dialData(0, fmt.Sprint("r", number))}
-	c.send(r.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{
-		Copy: number, Kind: uint8(update.Map), Space: []byte(update.StoreSpace), Object: []byte(update.StoreMap),
-	}))
+	c.openKeys(r.nativeConn, number)
 	return r
 }
 
@@ -210,8 +207,7 @@ func TestLargePutKeepsItsTurn(t *testing.T) {
 	for _, bytes := range []int{1 << 20, 1 << 20, 1 << 20, 1 << 20, 1 << 20, data.LargeBytes} {
 		calls = append(calls, putCall('b', bytes))
 	}
-	n.m.HandleCalls(c.Now, calls, &n.fx)
-	c.after(0)
+	c.startCalls(calls...)
 	c.Pass(500 * time.Millisecond)
 	if entries := n.m.replica.Committed() - before; calls[5].Result == nil || int(entries) != len(calls) {
 		t.Errorf("%d puts have made %d entries; the last result is %v", len(calls), entries, calls[5].Result)
@@ -230,10 +226,8 @@ func TestLargePutDelaysNoKeepalive(t *testing.T) {
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.putLarge("a")
 	c.dataEvents(x)
-	n := c.nodes[0]
 	large, small := putCall('b', 3*largeValue), putCall('c', 1)
-	n.m.HandleCalls(c.Now, []*dataserver.Call{large, small}, &n.fx)
-	c.after(0)
+	c.startCalls(large, small)
 	c.send(x.testConn, frame.AppendNativeKeep(nil, 1, uint64(c.registration(77))))
 	for large.Result == nil && small.Result == nil && len(x.got) == 0 {
 		c.Pass(time.Millisecond)

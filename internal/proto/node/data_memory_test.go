@@ -4,7 +4,6 @@ package node
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"slices"
 	"strings"
@@ -24,16 +23,9 @@ func memoryCluster(t *testing.T, voters int, mebibytes ...int64) *cluster {
 	}, names...)
 }
 
-// restartWith starts daemon i again, without its data.
+// restartWith starts daemon i again, without its data, and gives it time to join.
 func (c *cluster) restartWith(i int, change func(*Config)) {
-	cfg := c.nodes[i].m.cfg
-	cfg.Me.Inc += 1000
-	change(&cfg)
-	m, err := New(cfg, rand.New(rand.NewPCG(2, uint64(i))), c.Now)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.boot(i, m)
+	c.reboot(i, change)
 	c.Pass(5 * time.Second)
 }
 

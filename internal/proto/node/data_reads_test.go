@@ -10,7 +10,6 @@ import (
 
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/update"
 )
 
 // A daemon with a lease answers a latest read at once. Without one it asks the others, so it gives no answer when it is
@@ -59,18 +58,13 @@ func TestLatestRead(t *testing.T) {
 // stalledCluster has three voters with disks, and an update that only the disk of a has written. x is a client of a.
 func stalledCluster(t *testing.T) (c *cluster, x *nativeConn) {
 	t.Helper()
-	names := []string{"a", "b", "c"}
-	c = newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.DataDurable = names, true
-	}, names...)
+	c = durableCluster(t, "a", "b", "c")
 	for range 2 {
-		for i := range names {
+		for i := range c.nodes {
 			c.writeLog(i)
 		}
 	}
-	x = c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
+	x = c.dialRegistered("x")
 	c.writeLog(0)
 	c.dataEvents(x)
 	return c, x

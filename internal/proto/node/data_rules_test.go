@@ -21,9 +21,7 @@ import (
 // Copies with a range get only their keys, and an entry ends in time.
 func TestRangesAndTTL(t *testing.T) {
 	c := dataCluster(t, "a", "b", "c")
-	x, y := c.dialData(0, "x"), c.dialData(2, "y")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
+	x, y := c.dialRegistered("x"), c.dialData(2, "y")
 	o := update.Operation{Client: c.registration(77), Space: "main"}
 	write := func(do update.WriteVerb, keys ...string) {
 		var writes []update.Write

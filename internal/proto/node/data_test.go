@@ -4,7 +4,6 @@ package node
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -28,6 +27,23 @@ func dataCluster(t *testing.T, names ...string) *cluster {
 func (c *cluster) dialData(node int, user string) *nativeConn {
 	c.t.Helper()
 	return c.dialHello(node, &frame.NativeHello{User: user, Program: "test", Capabilities: []string{frame.NativeCapData}})
+}
+
+// durableCluster is dataCluster with disks, which write only when the test says so.
+func durableCluster(t *testing.T, names ...string) *cluster {
+	return newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters, cfg.DataDurable = names, true
+	}, names...)
+}
+
+// dialRegistered returns a client of the first daemon that has registered with the id 77. It drops the frames so far.
+func (c *cluster) dialRegistered(user string) *nativeConn {
+	c.t.Helper()
+	k := c.dialData(0, user)
+	c.send(k.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
+	c.Pass(50 * time.Millisecond)
+	c.dataEvents(k)
+	return k
 }
 
 // registration returns the registration of the client with an id.
@@ -149,18 +165,10 @@ func TestDataWaits(t *testing.T) {
 func TestDataLost(t *testing.T) {
 	names := []string{"a", "b", "c"}
 	c := dataCluster(t, names...)
-	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
+	c.dialRegistered("x")
 	restart := func(nodes ...int) {
 		for _, i := range nodes {
-			cfg := c.nodes[i].m.cfg
-			cfg.Me.Inc += 1000
-			m, err := New(cfg, rand.New(rand.NewPCG(2, uint64(i))), c.Now)
-			if err != nil {
-				t.Fatal(err)
-			}
-			c.boot(i, m)
+			c.reboot(i, func(*Config) {})
 		}
 		c.Pass(10 * time.Second)
 	}
@@ -196,10 +204,7 @@ func TestDataRights(t *testing.T) {
 		// Without this rule, the client could not register.
 		{Allow: true, Points: access.PointsOf(access.Change), Space: []access.Pattern{"mine"}},
 	}}, session.Null())
-	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
-	c.dataEvents(x)
+	x := c.dialRegistered("x")
 	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
 	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 7, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
@@ -215,21 +220,11 @@ func TestDataRights(t *testing.T) {
 // While disks are full, updates do not commit. The log stays bounded, and clients send the dropped updates again.
 func TestDataOnFullDisks(t *testing.T) {
 	testlong.Test(t, "large data")
-	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.DataDurable = []string{"a"}, true
-	}, "a")
+	c := durableCluster(t, "a")
 	n := c.nodes[0]
-	write := func() {
-		_, mark := n.m.Replica().Since(replica.Mark{})
-		n.m.HandleDataWritten(c.Now, mark, &n.fx)
-		c.after(0)
-		c.Pass(50 * time.Millisecond)
-	}
-	write()
-	x := c.dialData(0, "x")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
-	write()
+	c.writeLog(0)
+	x := c.dialRegistered("x")
+	c.writeLog(0)
 	c.dataEvents(x)
 	o := update.Operation{Client: c.registration(77), Space: "main", Object: "m"}
 	for range 80 {
@@ -240,7 +235,7 @@ func TestDataOnFullDisks(t *testing.T) {
 	if got := c.dataEvents(x); len(got) != 1 || !strings.HasPrefix(got[0], "data 0 true too many voters cannot write") || n.m.replica.Uncommitted() > uncommittedBytes+2*update.MaxSmallValue {
 		t.Errorf("%q; %d bytes are not committed", got, n.m.replica.Uncommitted())
 	}
-	write()
+	c.writeLog(0)
 	if got := c.dataEvents(x); len(got) < 60 || len(got) > 70 || !slices.Contains(got, "data 3 true ") {
 		t.Errorf("%d frames: %q", len(got), got)
 	}
@@ -263,33 +258,19 @@ func TestDataLimit(t *testing.T) {
 // All daemons know which disks cannot write. Updates wait only if most voters have this problem.
 func TestDiskError(t *testing.T) {
 	names := []string{"a", "b", "c"}
-	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters, cfg.DataDurable = names, true
-	}, names...)
-	write := func(i int) {
-		n := c.nodes[i]
-		_, mark := n.m.Replica().Since(replica.Mark{})
-		n.m.HandleDataWritten(c.Now, mark, &n.fx)
-		c.after(i)
-		c.Pass(50 * time.Millisecond)
-	}
-	trouble := func(i int, what replica.DiskError) {
-		c.nodes[i].m.HandleDiskError(c.Now, what, &c.nodes[i].fx)
-		c.after(i)
-		c.Pass(50 * time.Millisecond)
-	}
+	c := durableCluster(t, names...)
 	for i := range names {
-		write(i)
+		c.writeLog(i)
 	}
 	for _, x := range []struct {
 		do   func()
 		want string
 	}{
-		{func() { trouble(0, replica.DiskFull) }, ""},
-		{func() { trouble(1, replica.DiskSlow) }, ""}, // its updates commit late
-		{func() { write(1) }, ""},
-		{func() { trouble(1, replica.DiskFails) }, "the disk of a is full, the disk of b fails"},
-		{func() { write(0) }, ""},
+		{func() { c.failDisks(replica.DiskFull, 0) }, ""},
+		{func() { c.failDisks(replica.DiskSlow, 1) }, ""}, // its updates commit late
+		{func() { c.writeLog(1) }, ""},
+		{func() { c.failDisks(replica.DiskFails, 1) }, "the disk of a is full, the disk of b fails"},
+		{func() { c.writeLog(0) }, ""},
 	} {
 		x.do()
 		for i, n := range c.nodes {
@@ -401,10 +382,7 @@ func TestForeignOperations(t *testing.T) {
 		return access.Rule{Allow: true, Points: access.PointsOf(access.Change), User: []access.Pattern{user}, Space: []access.Pattern{space}}
 	}
 	c.setAccess(0, &access.Rules{List: []access.Rule{rule("x", "main"), rule("y", "other")}}, session.Null())
-	x, y := c.dialData(0, "x"), c.dialData(0, "y")
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
-	c.dataEvents(x)
+	x, y := c.dialRegistered("x"), c.dialData(0, "y")
 	o := update.Operation{Number: 1, Space: "other", Object: "m"}
 	for i := range uint64(10) { // y knows when the data began, and can count positions
 		o.Client = update.Registration(c.nodes[0].m.replica.Epoch().Plus(i))
@@ -443,22 +421,14 @@ func TestDataFail(t *testing.T) {
 
 // The owner of the data is slow. Entries wait in the log, its clients are not read, and other clients do not notice.
 func TestDataLags(t *testing.T) {
-	c := newTunedCluster(t, func(cfg *Config) {
-		cfg.DataVoters = []string{"a"}
-	}, "a")
+	c := dataCluster(t, "a")
 	c.lags = true
 	n := c.nodes[0]
-	work := func() {
-		for len(n.handed) > 0 {
-			n.apply()
-			c.after(0)
-		}
-	}
 	x, y := c.dialData(0, "x"), c.connect(0, "y", true)
-	work()
+	n.catchUp()
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
-	work()
+	n.catchUp()
 	c.dataEvents(x)
 	o := update.Operation{Client: n.serve.State().Registration(77), Space: "main", Object: "m"}
 	for range 40 {
@@ -486,9 +456,9 @@ func TestDataLags(t *testing.T) {
 	if got := c.messages(y); len(got) != 1 {
 		t.Errorf("%d views for another client", len(got))
 	}
-	work()
+	n.catchUp()
 	c.Pass(50 * time.Millisecond)
-	work()
+	n.catchUp()
 	if got := c.dataEvents(x); len(got) != 40+1000 {
 		t.Errorf("%d answers", len(got))
 	}

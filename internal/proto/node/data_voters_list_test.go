@@ -22,11 +22,7 @@ func TestDifferingVoters(t *testing.T) {
 		{"b c d e f g h", "a b c d e f g h", ""}, // there is no eighth voter
 		{"a b c", "a b c d e f g h", "a b c d e f g h"},
 	} {
-		names := strings.Fields(row.data)
-		c := newTunedCluster(t, func(cfg *Config) {
-			cfg.DataVoters = names
-		}, names...)
-		m := c.nodes[0].m
+		m := dataCluster(t, strings.Fields(row.data)...).nodes[0].m
 		m.cfg.ListedVoters = strings.Fields(row.listed)
 		m.cfg.DataVoters = replica.DefaultVoters(m.cfg.ListedVoters)
 		got := strings.Join(m.DifferingVoters(), " ")

@@ -39,8 +39,7 @@ func (c *cluster) changeUsers(change data.AuthChange) {
 	n := c.nodes[0]
 	call := &dataserver.Call{Do: dataserver.CallUpdate, Pass: dataserver.RootPass}
 	call.Update = data.StoreUpdate{Do: data.StoreAuth, Auth: &change}
-	n.m.HandleCalls(c.Now, []*dataserver.Call{call}, &n.fx)
-	c.after(0)
+	c.startCalls(call)
 	for range 5 {
 		c.Pass(10 * time.Millisecond)
 		n.apply() // also if the cluster lags
@@ -168,8 +167,7 @@ func TestUserLeavesPasswordFile(t *testing.T) {
 	bob := c.logIn(0, "bob", "secret")
 	guest := c.logIn(0, "root", "one")
 	anonymous := c.beginLogin(0)
-	choice, _ := frame.AppendAuthChoice(nil, frame.AuthNull)
-	c.send(anonymous, choice)
+	c.send(anonymous, nullChoice)
 	c.wantSession("REMOVED", bob, "open")
 	c.setPasswords(0, nil)
 	c.wantSession("UNREAD", bob, "open")
@@ -214,9 +212,7 @@ func TestWrongPasswordHidesNames(t *testing.T) {
 // Another daemon's port can have added users. A cluster without the store keeps its handshake.
 func TestLoginAtDaemonWithoutPort(t *testing.T) {
 	for _, hasStore := range []bool{false, true} {
-		c := newTunedCluster(t, func(cfg *Config) {
-			cfg.DataVoters = []string{"a", "b", "c"}
-		}, "a", "b", "c")
+		c := dataCluster(t, "a", "b", "c")
 		want := "auth"
 		if hasStore {
 			c.announcePort(0, false)

@@ -71,14 +71,10 @@ func TestDepartedSessionsAreBounded(t *testing.T) {
 	var fx Effects
 	m.Start(0, &fx)
 	store := fx.Stores[0].ID
-	choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-	if err != nil {
-		t.Fatal(err)
-	}
 	open := func() uint64 {
 		id := m.HandleAccept(0, true, netip.AddrPort{}, &fx)
 		m.HandleInput(0, id, []byte{4, 4, 0, 0, 0}, &fx)
-		m.HandleInput(0, id, choice, &fx)
+		m.HandleInput(0, id, nullChoice, &fx)
 		return id
 	}
 	for range 100 {

@@ -36,11 +36,7 @@ func (c *cluster) dialNative(node int, user string) *nativeConn {
 
 func (c *cluster) dialHello(node int, h *frame.NativeHello) *nativeConn {
 	c.t.Helper()
-	n := c.nodes[node]
-	k := &testConn{node: node, id: n.m.HandleAccept(c.Now, true, virtual.Address(node), &n.fx)}
-	n.conns[k.id] = k
-	c.after(node)
-	return c.greetNative(k, h)
+	return c.greetNative(c.accept(node, true, virtual.Address(node)), h)
 }
 
 // greetNative makes the handshake of a new connection.
@@ -238,10 +234,8 @@ func TestLongNamesInBothProtocols(t *testing.T) {
 	if w := x.welcome; w.Private != private || w.Short != fmt.Sprintf("#!%d#a", x.id) {
 		t.Fatalf("welcome %+v", w)
 	}
-	for _, k := range []*nativeConn{x} {
-		c.send(k.testConn, frame.AppendNativeJoin(nil, 1, "g"))
-		c.send(k.testConn, frame.AppendNativeJoin(nil, 2, long))
-	}
+	c.send(x.testConn, frame.AppendNativeJoin(nil, 1, "g"))
+	c.send(x.testConn, frame.AppendNativeJoin(nil, 2, long))
 	c.send(y, frame.AppendJoin(nil, "#y#b", "g"))
 	c.Pass(50 * time.Millisecond)
 	c.events(x, map[evs.ViewID]string{})
@@ -274,9 +268,7 @@ func TestLongNamesInBothProtocols(t *testing.T) {
 	c.want(x, nil, fmt.Sprintf(`message "#y#b" AGREED 1 [%q] "to you"`, x.welcome.Short))
 
 	// No client can take the name that replaces another one.
-	n := c.nodes[0]
-	k := &testConn{node: 0, id: n.m.HandleAccept(c.Now, true, virtual.Address(0), &n.fx)}
-	n.conns[k.id] = k
+	k := c.accept(0, true, virtual.Address(0))
 	c.send(k, append([]byte{4, 4, 0, 1, 2}, fmt.Sprintf("!%d", x.id)...))
 	if !k.closed || k.reason != session.ReasonIllegalName.String() {
 		t.Errorf("a client of the Spread protocol got a short name: %v %q", k.closed, k.reason)

@@ -66,13 +66,9 @@ func TestStorageFails(t *testing.T) {
 // TestSecondOfName: a daemon whose name is in use refuses clients with this reason until the other daemon is gone.
 func TestSecondOfName(t *testing.T) {
 	c := newTunedCluster(t, func(*Config) {}, "a", "b")
-	m, err := New(Config{Me: evs.ProcID{Name: "a", Inc: 5}, Cluster: "test", Peers: []netip.AddrPort{virtual.Address(0), virtual.Address(1)}},
-		rand.New(rand.NewPCG(1, 7)), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
 	c.nodes, c.Hosts, c.side = append(c.nodes, nil), append(c.Hosts, nil), append(c.side, 0)
-	c.boot(2, m)
+	peers := []netip.AddrPort{virtual.Address(0), virtual.Address(1)}
+	m := c.boot(2, Config{Me: evs.ProcID{Name: "a", Inc: 5}, Cluster: "test", Peers: peers}, rand.New(rand.NewPCG(1, 7)))
 	c.Pass(4 * time.Second)
 	k := c.dial(2)
 	c.send(k, []byte{4, 4, 0, 1, 1, 'z'})

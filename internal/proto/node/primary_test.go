@@ -18,11 +18,8 @@ import (
 // dialPrimary opens a session with messages about primary configurations, and returns the first one.
 func (c *cluster) dialPrimary(node int, user string) (*nativeConn, string) {
 	c.t.Helper()
-	n := c.nodes[node]
-	k := &nativeConn{testConn: &testConn{node: node}, asm: frame.NativeAssembly{Limit: frame.MaxNativeBody}}
-	k.id = n.m.HandleAccept(c.Now, true, virtual.Address(node), &n.fx)
-	n.conns[k.id] = k.testConn
-	c.after(node)
+	plain := c.accept(node, true, virtual.Address(node))
+	k := &nativeConn{testConn: plain, asm: frame.NativeAssembly{Limit: frame.MaxNativeBody}}
 	h := frame.NativeHello{Membership: true, User: user, Program: "test", Capabilities: []string{frame.NativeCapPrimary}}
 	c.send(k.testConn, append(h.Append(nil), frame.AppendNativeChoice(nil, frame.AuthNull)...))
 	bodies := c.bodies(k)

@@ -50,20 +50,15 @@ func TestSnapshotBeforeReset(t *testing.T) {
 			cfg.DataLog = 10
 		}
 	}, "a", "b", "c")
-	c.send(c.dialData(0, "x").testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
-	c.Pass(50 * time.Millisecond)
+	c.dialRegistered("x")
 	cfg := c.nodes[2].m.cfg
 	cfg.DataDurableState, _, _ = c.nodes[2].m.replica.DurableState()
 	cfg.DataDurableState.Health = replica.Damaged
 	c.Hosts[2] = nil
 	c.Pass(2 * time.Second)
 	cfg.Me.Inc, cfg.DataLog = 2000, 0
-	m, err := New(cfg, rand.New(rand.NewPCG(2, 2)), c.Now)
-	if err != nil {
-		t.Fatal(err)
-	}
 	c.lags = true
-	c.boot(2, m)
+	m := c.boot(2, cfg, rand.New(rand.NewPCG(2, 2)))
 	for end := c.Now + 10*time.Second; m.replica.Resets() == 0; c.Pass(100 * time.Microsecond) {
 		if c.Now > end {
 			t.Fatal("the daemon has kept its log")
@@ -81,10 +76,7 @@ func TestVersionsFollowTheClock(t *testing.T) {
 	const started = 1 << 50
 	for i, n := range c.nodes {
 		n.m.SetStarted(started)
-		if err := n.m.Reconfigure(c.Now, n.m.cfg, &n.fx); err != nil {
-			t.Fatal(err)
-		}
-		c.after(i)
+		c.reconfigure(i, func(*Config) {})
 	}
 	c.side[2] = 1
 	c.Pass(2 * time.Second)

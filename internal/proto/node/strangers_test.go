@@ -32,22 +32,14 @@ func (c *cluster) startMember(i int, name, voters string, peers ...int) {
 	for _, p := range peers {
 		cfg.Peers = append(cfg.Peers, virtual.Address(p))
 	}
-	m, err := New(cfg, rand.New(rand.NewPCG(1, uint64(i))), c.Now)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.boot(i, m)
+	c.boot(i, cfg, rand.New(rand.NewPCG(1, uint64(i))))
 }
 
 // wantMembers fails unless node i is in a ring with these daemons, and has their data.
 func (c *cluster) wantMembers(i int, want string) {
 	c.t.Helper()
-	var names []string
-	for _, p := range c.nodes[i].m.Configuration().Members {
-		names = append(names, p.Name)
-	}
 	state := c.nodes[i].m.replica.State()
-	if got := strings.Join(names, " "); got != want || state != replica.StateStarted {
+	if got := c.members(i); got != "["+want+"]" || state != replica.StateStarted {
 		c.t.Fatalf("STRANGERS: node %d has the members %s, want %s; its replica is in state %v", i, got, want, state)
 	}
 }
