@@ -12,15 +12,6 @@ import (
 	"evensong/internal/proto/frame"
 )
 
-// openWith returns an open session of a daemon with access rules.
-func openWith(t *testing.T, cfg *Config) *driver {
-	t.Helper()
-	d := newDriver(t, cfg)
-	d.feed([]byte(connect("u")+choice("NULL")), unlimited)
-	d.out, d.ops = nil, nil
-	return d
-}
-
 func multicast(t frame.Type, data string, groups ...string) string {
 	var names frame.Groups
 	for _, g := range groups {
@@ -60,11 +51,7 @@ func TestRefusedRequests(t *testing.T) {
 	} {
 		for _, piece := range []int{1 << 20, 11} {
 			d := openWith(t, cfg)
-			for in := []byte(row.in); len(in) > 0; {
-				n := min(piece, len(in))
-				d.feed(in[:n], unlimited)
-				in = in[n:]
-			}
+			d.feedPieces(row.in, piece, unlimited)
 			if len(d.ops) != 1 || !strings.HasPrefix(strings.ToLower(d.ops[0]), strings.ToLower(row.want)) || len(d.out) > 0 || d.close != Running {
 				t.Errorf("got %q %q %v, want %q", d.ops, d.out, d.close, row.want)
 			}

@@ -4,11 +4,13 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -124,6 +126,13 @@ func (d *driver) feed(b []byte, room int) {
 	}
 }
 
+// feedPieces feeds in as pieces of this size.
+func (d *driver) feedPieces(in string, size, room int) {
+	for piece := range slices.Chunk([]byte(in), size) {
+		d.feed(piece, room)
+	}
+}
+
 func (d *driver) end() {
 	d.feed(nil, unlimited)
 	d.m.HandleClosed(d.now, &d.fx)
@@ -145,11 +154,8 @@ func opString(op *Op) string {
 		if op.Names != nil {
 			return nativeOpString(op)
 		}
-		data := fmt.Sprintf("%q", op.Data)
-		if len(op.Data) > 40 {
-			data = fmt.Sprintf("%d bytes, sum %d", len(op.Data), sum(op.Data))
-		}
-		return fmt.Sprintf("multicast %v %v hint=%x %q %s", op.Service, op.Type, op.Hint, op.Groups.Strings(), data)
+		return fmt.Sprintf("multicast %v %v hint=%x %q %s", op.Service, op.Type, op.Hint, op.Groups.Strings(),
+			dataString(op.Data))
 	case OpKill:
 		return "kill"
 	case OpEvict, OpListGroups, OpListMembers, OpPing:
@@ -158,6 +164,14 @@ func opString(op *Op) string {
 		return fmt.Sprintf("refused %v %q %v hint=%x %q %q", op.At, op.Group, op.Type, op.Hint, op.Groups.Strings(), op.Data)
 	}
 	panic("unknown " + op.Kind.String())
+}
+
+// dataString is short data as it is, and the sum of long data.
+func dataString(data []byte) string {
+	if len(data) > 40 {
+		return fmt.Sprintf("%d bytes, sum %d", len(data), sum(data))
+	}
+	return fmt.Sprintf("%q", data)
 }
 
 func sum(b []byte) (s uint64) {
@@ -206,12 +220,7 @@ const accepted = "\x01\x04\x04\x00\x04#u#d"
 func TestHandshake(t *testing.T) {
 	null := config(Null())
 	est := "established #u#d memb=true prio=0 v=4.4.0"
-	creds := func(user, pw string) string {
-		b := make([]byte, 40)
-		copy(b, user)
-		copy(b[32:], pw)
-		return string(b)
-	}
+	creds := func(user, pw string) string { return string(frame.EncodePassword(user, pw, false)) }
 	rows := []struct {
 		what   string
 		cfg    *Config
@@ -294,17 +303,9 @@ func TestHandshake(t *testing.T) {
 	for _, r := range rows {
 		for _, piece := range []int{1 << 20, 1, 7} {
 			for _, later := range []bool{false, true} {
-				cfg := r.cfg
-				if cfg == nil {
-					cfg = null
-				}
-				d := newDriver(t, cfg)
+				d := newDriver(t, cmp.Or(r.cfg, null))
 				d.decide, d.later = r.decide, later
-				for in := []byte(r.in); len(in) > 0; {
-					n := min(piece, len(in))
-					d.feed(in[:n], unlimited)
-					in = in[n:]
-				}
+				d.feedPieces(r.in, piece, unlimited)
 				if d.pending != nil {
 					if got := d.m.HandleInput(d.now, []byte("x"), unlimited, &d.fx); got != 0 {
 						t.Errorf("%s: input taken while the name is pending", r.what)
@@ -377,9 +378,11 @@ func TestDeadlines(t *testing.T) {
 }
 
 // open returns a driver in state Open, without the record of the handshake.
-func open(t *testing.T) *driver {
+func open(t *testing.T) *driver { return openWith(t, config(Null())) }
+
+func openWith(t *testing.T, cfg *Config) *driver {
 	t.Helper()
-	d := newDriver(t, config(Null()))
+	d := newDriver(t, cfg)
 	d.feed([]byte(connect("u")+choice("NULL")), unlimited)
 	if d.m.State() != StateOpen {
 		t.Fatal(d.m.State())
@@ -465,11 +468,7 @@ func TestOddInput(t *testing.T) {
 					continue
 				}
 				d := open(t)
-				for in := []byte(r.in); len(in) > 0; {
-					n := min(piece, len(in))
-					d.feed(in[:n], unlimited)
-					in = in[n:]
-				}
+				d.feedPieces(r.in, piece, unlimited)
 				if !reflect.DeepEqual(d.ops, r.ops) || !reflect.DeepEqual(d.notes, r.notes) || d.close != r.close || len(d.out) > 0 {
 					t.Errorf("%v, %s, pieces of %d:\ngot  %q %q %v %q\nwant %q %q %v", o, r.what, piece, d.ops, d.notes, d.close, d.out, r.ops, r.notes, r.close)
 				}
@@ -524,24 +523,21 @@ func TestRoom(t *testing.T) {
 
 // TestStatesAndInputs walks every cell of the table in the package's documentation.
 func TestStatesAndInputs(t *testing.T) {
+	after := func(in string) *driver {
+		d := newDriver(t, config(Null(), pword))
+		d.feed([]byte(in), unlimited)
+		return d
+	}
 	to := map[State]func() *driver{
-		StateConnect: func() *driver { return newDriver(t, config(Null(), pword)) },
+		StateConnect: func() *driver { return after("") },
 		StateName: func() *driver {
 			d := newDriver(t, config(Null(), pword))
 			d.later = true
 			d.feed([]byte(connect("u")), unlimited)
 			return d
 		},
-		StateAuth: func() *driver {
-			d := newDriver(t, config(Null(), pword))
-			d.feed([]byte(connect("u")), unlimited)
-			return d
-		},
-		StateCredentials: func() *driver {
-			d := newDriver(t, config(Null(), pword))
-			d.feed([]byte(connect("u")+choice("PWORD")), unlimited)
-			return d
-		},
+		StateAuth:        func() *driver { return after(connect("u")) },
+		StateCredentials: func() *driver { return after(connect("u") + choice("PWORD")) },
 		StateLogin: func() *driver {
 			d := newDriver(t, config(Null(), pword))
 			d.m, _ = inLogin(t, "PWORD", "u", "p")

@@ -4,8 +4,10 @@ package session
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,11 +21,8 @@ import (
 func nativeOpString(op *Op) string {
 	switch op.Kind {
 	case OpMulticast:
-		data := fmt.Sprintf("%q", op.Data)
-		if len(op.Data) > 40 {
-			data = fmt.Sprintf("%d bytes, sum %d", len(op.Data), sum(op.Data))
-		}
-		return fmt.Sprintf("cast %d %v %v hint=%x %q %s", op.Request, op.Service, op.Type, op.Hint, op.Names.Strings(), data)
+		return fmt.Sprintf("cast %d %v %v hint=%x %q %s", op.Request, op.Service, op.Type, op.Hint, op.Names.Strings(),
+			dataString(op.Data))
 	case OpEvict:
 		return fmt.Sprintf("evict %d %q %q %v", op.Request, op.Group, op.Member, op.View)
 	case OpListGroups:
@@ -86,10 +85,7 @@ func TestNativeHandshake(t *testing.T) {
 	est := "established #u#d memb=true prio=0 v=0.0.0"
 	longest := strings.Repeat("ü", 126) // 252 of 252 bytes
 	creds := func(user, pw string) string {
-		b := make([]byte, 40)
-		copy(b, user)
-		copy(b[32:], pw)
-		return string(frame.AppendNativeCredentials(nil, "PWORD", b))
+		return string(frame.AppendNativeCredentials(nil, "PWORD", frame.EncodePassword(user, pw, false)))
 	}
 	rows := []struct {
 		what   string
@@ -130,26 +126,15 @@ func TestNativeHandshake(t *testing.T) {
 	for _, r := range rows {
 		for _, step := range []int{1, 3, 1 << 20} {
 			for _, later := range []bool{false, true} {
-				cfg := r.cfg
-				if cfg == nil {
-					cfg = null
-				}
-				d := newDriver(t, cfg)
+				d := newDriver(t, cmp.Or(r.cfg, null))
 				d.decide, d.later = r.decide, later
-				for rest := r.in; rest != ""; {
-					n := min(step, len(rest))
-					d.feed([]byte(rest[:n]), unlimited)
-					rest = rest[n:]
-				}
+				d.feedPieces(r.in, step, unlimited)
 				if d.pending != nil {
 					d.answer()
 					d.feed(nil, unlimited)
 				}
 				got := heard(t, d.out)
-				ok := len(got) == len(r.out)
-				for i := 0; ok && i < len(got); i++ {
-					ok = strings.HasPrefix(got[i], r.out[i])
-				}
+				ok := slices.EqualFunc(got, r.out, strings.HasPrefix)
 				if !ok || !reflect.DeepEqual(d.ops, r.ops) || d.close != r.close {
 					t.Errorf("%s (steps of %d, later %v): %q %q %v, want %q %q %v", r.what, step, later, got, d.ops, d.close, r.out, r.ops, r.close)
 				}
@@ -213,16 +198,9 @@ func TestNativeRequests(t *testing.T) {
 			cfg := config(Null())
 			cfg.MessageLimit = 500_000
 			d := nativeOpen(t, cfg)
-			for rest := r.in; rest != ""; {
-				n := min(step, len(rest))
-				d.feed([]byte(rest[:n]), 1<<20)
-				rest = rest[n:]
-			}
+			d.feedPieces(r.in, step, 1<<20)
 			got := heard(t, d.out)
-			ok := len(got) == len(r.out)
-			for i := 0; ok && i < len(got); i++ {
-				ok = strings.HasPrefix(got[i], r.out[i])
-			}
+			ok := slices.EqualFunc(got, r.out, strings.HasPrefix)
 			memory, _ := d.m.Unfinished()
 			if !ok || fmt.Sprint(d.ops) != fmt.Sprint(r.ops) || d.close != r.close || memory != 0 {
 				t.Errorf("%s (steps of %d): %q %q %v, want %q %q %v", r.what, step, got, d.ops, d.close, r.out, r.ops, r.close)
