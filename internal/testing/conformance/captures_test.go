@@ -3,12 +3,9 @@
 package conformance
 
 import (
+	"bytes"
 	"cmp"
-	"encoding/hex"
-	"encoding/json"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,20 +16,10 @@ import (
 	"evensong/internal/testing/testlong"
 )
 
-// A capture is a conversation between real clients and a real daemon of Spread (testdata/vectors).
-type capture struct {
-	Name    string
-	Records []record
-}
-
-type record struct {
-	Connection, Dir, Kind, Hex string
-}
-
-func (r *record) sent() bool { return r.Dir == "client->daemon" }
+func (r *Record) sent() bool { return r.Dir == "client->daemon" }
 
 // ordered puts messages that several clients sent at the same time into the order in which they were delivered.
-func (c *capture) ordered() {
+func (c *Capture) ordered() {
 	for i := 0; i < len(c.Records); {
 		run := 0
 		for i+run < len(c.Records) && c.Records[i+run].sent() && c.Records[i+run].Kind == "message" {
@@ -42,10 +29,12 @@ func (c *capture) ordered() {
 			i++
 			continue
 		}
-		place := func(sent record) int {
-			return slices.IndexFunc(c.Records[i+run:], func(got record) bool { return !got.sent() && got.Hex == sent.Hex })
+		place := func(sent Record) int {
+			return slices.IndexFunc(c.Records[i+run:], func(got Record) bool {
+				return !got.sent() && bytes.Equal(got.Bytes, sent.Bytes)
+			})
 		}
-		slices.SortStableFunc(c.Records[i:i+run], func(a, b record) int { return cmp.Compare(place(a), place(b)) })
+		slices.SortStableFunc(c.Records[i:i+run], func(a, b Record) int { return cmp.Compare(place(a), place(b)) })
 		i += run
 	}
 }
@@ -66,12 +55,12 @@ func TestCaptures(t *testing.T) {
 	nobody := session.AuthMethod{Name: "IP", Required: true, Check: func(netip.Addr, []byte) bool { return false }}
 	for _, of := range []struct {
 		what    string
-		files   string
+		files   []int
 		methods []session.AuthMethod
 	}{
-		{"clients", "01 02 03 04 06 07 08 09 10 11 12 13 14 15 16 17 18", nil},
-		{"address", "05", []session.AuthMethod{session.Null(), nobody}},
-		{"flush", "23 24 25 26", nil},
+		{"clients", []int{1, 2, 3, 4, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18}, nil},
+		{"address", []int{5}, []session.AuthMethod{session.Null(), nobody}},
+		{"flush", []int{23, 24, 25, 26}, nil},
 	} {
 		for _, w := range testlong.Cases(t, waysPerShort, ways()) {
 			if w.socket == "portable" {
@@ -80,33 +69,19 @@ func TestCaptures(t *testing.T) {
 			t.Run(of.what+"/"+w.String(), func(t *testing.T) {
 				s := start(t, "localhost", func(_ *host.Config, nc *node.Config) { nc.Session.Methods = of.methods })
 				r := &replay{conversation: &conversation{T: t, way: w, server: s}, peers: map[string]*peer{}, ahead: map[*peer][]byte{}, ended: map[*peer]bool{}, ids: map[gid]gid{}}
-				for _, n := range strings.Fields(of.files) {
-					r.file(n)
+				all := Captures(t, "../../..")
+				for _, n := range of.files {
+					r.file(all[n-1])
 				}
 			})
 		}
 	}
 }
 
-func (r *replay) file(number string) {
-	found, _ := filepath.Glob(filepath.Join("..", "..", "..", "testdata", "vectors", number+"-*.json"))
-	if len(found) != 1 {
-		r.Fatalf("captures %s: %v", number, found)
-	}
-	b, err := os.ReadFile(found[0])
-	if err != nil {
-		r.Fatal(err)
-	}
-	var c capture
-	if err := json.Unmarshal(b, &c); err != nil {
-		r.Fatal(err)
-	}
+func (r *replay) file(c Capture) {
 	c.ordered()
 	for i, rec := range c.Records {
-		b, err := hex.DecodeString(rec.Hex)
-		if err != nil {
-			r.Fatal(err)
-		}
+		b := rec.Bytes
 		p := r.peers[rec.Connection]
 		if p == nil || r.ended[p] && rec.Kind != "eof" {
 			if rec.Kind == "connect" {
@@ -131,7 +106,7 @@ func (r *replay) file(number string) {
 			delete(r.peers, rec.Connection)
 		case rec.Kind == "message":
 			r.message(p, b)
-		case rec.Kind == "accept" && number == "02":
+		case rec.Kind == "accept" && c.Name == "02-handshake-empty-name":
 			// The daemon invents the name.
 			p.want("acceptance", b[:4])
 			n, err := p.read(1)
@@ -155,28 +130,11 @@ func (r *replay) file(number string) {
 func (r *replay) member(label string) *peer {
 	r.Helper()
 	user, _, _ := strings.Cut(label, "(")
-	user = strings.TrimSpace(user)
-	for {
-		p := r.dial(label)
-		flags := byte(1)
-		if strings.Contains(label, "no memb") {
-			flags = 0
-		}
-		p.send(connect(user, flags))
-		b, err := p.read(1)
-		if err != nil {
-			r.Fatal(err)
-		}
-		if b[0] == byte(0x100+rejectNotUnique) {
-			p.conn.Close() // its former life has not quite ended
-			continue
-		}
-		p.want("the list", list("NULL")[1:])
-		p.send(choice("NULL"))
-		p.me = "#" + user + "#localhost"
-		p.want("acceptance", accept(p.me))
-		return p
+	flags := byte(1)
+	if strings.Contains(label, "no memb") {
+		flags = 0
 	}
+	return takeUser(r.conversation, strings.TrimSpace(user), flags)
 }
 
 // settle waits until the daemon has handled p's requests, so that they come before later requests of others.

@@ -128,13 +128,7 @@ func joinAcross(group string, inOrder []*peer, joining ...*peer) (id gid) {
 			}
 		}
 		p.send(p.request(join, group))
-		for i, q := range in {
-			got := q.wantView(view{cause: byJoin, group: group, members: members, who: p.me})
-			if i > 0 && got != id {
-				p.c.Errorf("%s and %s have different ids of one view", q.me, in[0].me)
-			}
-			id = got
-		}
+		id = same(func(*peer) view { return view{cause: byJoin, group: group, members: members, who: p.me} }, in...)
 	}
 	return id
 }

@@ -58,8 +58,7 @@ func TestVersions(t *testing.T) {
 				p.send(said(c))
 				p.want("the list", []byte("\x05NULL "))
 				p.send(choice("NULL"))
-				p.me = c.private("a")
-				p.want("acceptance", accept(p.me))
+				p.wantAccepted(c.user("a"))
 				p.nothing()
 			}})
 		}
@@ -91,12 +90,7 @@ func TestConnect(t *testing.T) {
 	session := func(name, cites string, flags byte, user func(c *conversation) string) {
 		cases = append(cases, testCase{name, cites, func(c *conversation) {
 			p := c.dial("a")
-			u := user(c)
-			p.send(connect(u, flags))
-			p.want("the list", list("NULL"))
-			p.send(choice("NULL"))
-			p.me = "#" + u + "#" + c.server.name
-			p.want("acceptance", accept(p.me))
+			p.handshakeAs(user(c), flags)
 			p.nothing()
 		}})
 	}

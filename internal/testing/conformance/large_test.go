@@ -4,7 +4,6 @@ package conformance
 
 import (
 	"fmt"
-	"net"
 	"slices"
 	"testing"
 	"time"
@@ -36,23 +35,13 @@ func noticesOfGroup(t *testing.T, members int) {
 	var crowd []string
 	for i := range members {
 		user := fmt.Sprintf("m%05d", i)
-		conn, err := net.Dial("tcp4", north.server.tcp.String())
+		conn, err := north.server.openPlain(user)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { conn.Close() })
 		me := "#" + user + "#north"
 		m := frame{typ: agreed, name: me, groups: []string{n.me}}
-		for _, step := range []struct{ say, hear []byte }{
-			{connect(user, 0), list("NULL")}, {choice("NULL"), accept(me)},
-		} {
-			if _, err := conn.Write(step.say); err != nil {
-				t.Fatal(err)
-			}
-			if err := hear(conn, step.hear); err != nil {
-				t.Fatal(err)
-			}
-		}
 		if _, err := conn.Write(slicesJoin(frame{typ: join, name: me, groups: []string{g}}.bytes(), m.bytes())); err != nil {
 			t.Fatal(err)
 		}

@@ -118,9 +118,7 @@ func TestQuota(t *testing.T) {
 	s := start(t, "small", func(hc *host.Config, nc *node.Config) { hc.MaxSessions, nc.MaxSessions = 2, 2 })
 	everyWay(t, s, func(c *conversation) {
 		a := c.open("a")
-		b := c.dial("b")
-		b.send(connect(c.user("b"), 1)) // counts although it is still in authentication
-		b.want("the list", list("NULL"))
+		b := c.begin("b") // counts although it is still in authentication
 		p := c.dial("one too many")
 		p.want("its answer, though it has said nothing", reject(rejectQuota))
 		p.wantEnd()
@@ -166,14 +164,10 @@ func TestLongestNames(t *testing.T) {
 	everyWay(t, s, func(c *conversation) {
 		user := (c.user("u") + "~~~~~~~~~~")[:10]
 		p := c.dial(user)
-		p.send(connect(user, 1))
-		p.want("the list", list("NULL"))
-		p.send(choice("NULL"))
-		p.me = "#" + user + "#" + name
+		p.handshakeAs(user, 1)
 		if len(p.me) != nameSize-1 {
 			t.Fatal(len(p.me))
 		}
-		p.want("acceptance", accept(p.me))
 		g := (c.group("g") + "gggggggggggggggggggggggggggggggg")[:nameSize-1]
 		joins(g, p)
 		m := p.message(safe, "long names", g, p.me)
@@ -221,20 +215,17 @@ func TestMethodIP(t *testing.T) {
 				p.want("the list", []byte("\x08NULL IP "))
 				p.send(x.chosen)
 				if !x.ok {
-					p.want("its answer", reject(rejectAuth))
-					p.wantEnd()
+					p.wantRefused(rejectAuth)
 					continue
 				}
-				p.me = c.private(user)
-				p.want("acceptance", accept(p.me))
+				p.wantAccepted(c.user(user))
 				p.nothing()
 			}
 			// For clients that know no methods, the address alone decides.
 			p := c.dial("old")
 			p.send(connectAs(3, 15, 0, 1, c.user("o")))
 			if !listed {
-				p.want("its answer", reject(rejectAuth))
-				p.wantEnd()
+				p.wantRefused(rejectAuth)
 				return
 			}
 			p.want("acceptance", accept(c.private("o")))
@@ -257,12 +248,10 @@ func TestMethodPassword(t *testing.T) {
 			p.send(say)
 			p.want("whether its password is right", answer)
 			if !ok {
-				p.want("its answer", reject(rejectAuth))
-				p.wantEnd()
+				p.wantRefused(rejectAuth)
 				return
 			}
-			p.me = c.private(user)
-			p.want("acceptance", accept(p.me))
+			p.wantAccepted(c.user(user))
 			p.nothing()
 		}
 		try("right", choice("PWORD"), credentials("user", "secret"), []byte{1}, true)

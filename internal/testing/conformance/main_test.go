@@ -6,6 +6,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io"
 	"iter"
 	"net"
 	"net/netip"
@@ -228,26 +229,11 @@ const witnessPause = time.Millisecond
 func newWitness(s *server) (*witness, error) {
 	w := &witness{news: make(chan struct{}), done: make(chan struct{})}
 	w.change.L = &w.mu
-	open := func(user string) (net.Conn, error) {
-		c, err := net.Dial("tcp4", s.tcp.String())
-		if err != nil {
-			return nil, err
-		}
-		for _, step := range []struct{ say, hear []byte }{{connect(user, 0), list("NULL")}, {choice("NULL"), accept("#" + user + "#" + s.name)}} {
-			if _, err := c.Write(step.say); err != nil {
-				return nil, err
-			}
-			if err := hear(c, step.hear); err != nil {
-				return nil, err
-			}
-		}
-		return c, nil
-	}
 	var err error
-	if w.a, err = open("witness-a"); err != nil {
+	if w.a, err = s.openPlain("witness-a"); err != nil {
 		return nil, err
 	}
-	if w.b, err = open("witness-b"); err != nil {
+	if w.b, err = s.openPlain("witness-b"); err != nil {
 		return nil, err
 	}
 	// The receiver first sends a message to itself: when it returns, the receiver has its place in the group.
@@ -263,15 +249,31 @@ func newWitness(s *server) (*witness, error) {
 	return w, nil
 }
 
+// openPlain opens a session without notices that belongs to no conversation.
+func (s *server) openPlain(user string) (net.Conn, error) {
+	c, err := net.Dial("tcp4", s.tcp.String())
+	if err != nil {
+		return nil, err
+	}
+	for _, step := range []struct{ say, hear []byte }{
+		{connect(user, 0), list("NULL")}, {choice("NULL"), accept("#" + user + "#" + s.name)},
+	} {
+		if _, err := c.Write(step.say); err != nil {
+			return nil, err
+		}
+		if err := hear(c, step.hear); err != nil {
+			return nil, err
+		}
+	}
+	return c, nil
+}
+
 // hear reads exactly these bytes.
 func hear(c net.Conn, want []byte) error {
 	_ = c.SetReadDeadline(time.Now().Add(patience))
 	got := make([]byte, len(want))
-	for n := 0; n < len(got); {
-		k, err := c.Read(got[n:])
-		if n += k; err != nil {
-			return fmt.Errorf("%w: %s", err, differ(got[:n], want))
-		}
+	if n, err := io.ReadFull(c, got); err != nil {
+		return fmt.Errorf("%w: %s", err, differ(got[:n], want))
 	}
 	if string(got) != string(want) {
 		return fmt.Errorf("wrong bytes: %s", differ(got, want))

@@ -14,16 +14,18 @@ func notUnique(c *conversation, user string) {
 	c.Helper()
 	p := c.dial("the second " + user)
 	p.send(connect(user, 1))
-	p.want("its answer", reject(rejectNotUnique))
-	p.wantEnd()
+	p.wantRefused(rejectNotUnique)
 }
 
 // takeName opens a session under a name that must be free soon: when the end of its previous session is ordered.
-func takeName(c *conversation, s string) *peer {
+func takeName(c *conversation, s string) *peer { return takeUser(c, c.user(s), 1) }
+
+// takeUser is takeName for a name as it travels.
+func takeUser(c *conversation, s string, flags byte) *peer {
 	c.Helper()
 	for range 10000 {
 		p := c.dial(s)
-		p.send(connect(c.user(s), 1))
+		p.send(connect(s, flags))
 		b, err := p.read(1)
 		if err != nil {
 			c.Fatal(err)
@@ -38,8 +40,7 @@ func takeName(c *conversation, s string) *peer {
 		}
 		p.want("the list", list("NULL")[1:])
 		p.send(choice("NULL"))
-		p.me = c.private(s)
-		p.want("acceptance", accept(p.me))
+		p.wantAccepted(s)
 		return p
 	}
 	c.Fatalf("the name of %s does not come free", s)
@@ -54,13 +55,10 @@ func TestNames(t *testing.T) {
 			p.nothing()
 		}},
 		{"in-use-by-one-in-authentication", "client-protocol 2.1 rule 9", func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			notUnique(c, c.user("a"))
 			p.send(choice("NULL"))
-			p.me = c.private("a")
-			p.want("acceptance", accept(p.me))
+			p.wantAccepted(c.user("a"))
 		}},
 		{"in-use-by-an-old-client", "client-protocol 2.1 rule 9, 2.6", func(c *conversation) {
 			p := c.dial("a")
@@ -72,8 +70,7 @@ func TestNames(t *testing.T) {
 			c.open("a")
 			p := c.dial("the second")
 			p.send(connectAs(3, 14, 0, 1, c.user("a")))
-			p.want("its answer", reject(rejectNotUnique))
-			p.wantEnd()
+			p.wantRefused(rejectNotUnique)
 		}},
 		{"case-counts", "client-protocol 2.1 rule 9", func(c *conversation) {
 			c.open("a").nothing()
@@ -102,18 +99,13 @@ func TestNames(t *testing.T) {
 			takeName(c, "a").nothing()
 		}},
 		{"free-after-refused-authentication", "client-protocol 2.1 rule 9, 2.3", func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			p.send(choice())
-			p.want("its answer", reject(rejectAuth))
-			p.wantEnd()
+			p.wantRefused(rejectAuth)
 			takeName(c, "a").nothing()
 		}},
 		{"free-after-a-close-in-authentication", "client-protocol 2.1 rule 9; features G14", func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			p.send(choice("NULL")[:40])
 			p.conn.Close()
 			takeName(c, "a").nothing()
@@ -121,8 +113,7 @@ func TestNames(t *testing.T) {
 		{"not-taken-by-a-refused-client", "client-protocol 2.1", func(c *conversation) {
 			p := c.dial("a")
 			p.send(connectAs(3, 0, 0, 1, c.user("a")))
-			p.want("its answer", reject(rejectVersion))
-			p.wantEnd()
+			p.wantRefused(rejectVersion)
 			c.open("a").nothing()
 		}},
 	})
@@ -132,17 +123,13 @@ func TestAuthentication(t *testing.T) {
 	// chosen is a choice of methods of a daemon that allows NULL.
 	chosen := func(name, cites string, block []byte, session bool) testCase {
 		return testCase{name, cites, func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			p.send(block)
 			if !session {
-				p.want("its answer", reject(rejectAuth))
-				p.wantEnd()
+				p.wantRefused(rejectAuth)
 				return
 			}
-			p.me = c.private("a")
-			p.want("acceptance", accept(p.me))
+			p.wantAccepted(c.user("a"))
 			p.nothing()
 		}}
 	}
@@ -167,18 +154,13 @@ func TestAuthentication(t *testing.T) {
 		chosen("slot-without-NUL", checks, choice("NULLNULLNULLNULLNULLNULLNULLNU"), false),
 		chosen("noise", checks, bytes.Repeat([]byte{0xff}, 90), false),
 		{"cut-off", "client-protocol 2.3", func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			p.send(choice("NULL")[:89])
 			p.halfClose()
-			p.want("its answer", reject(rejectAuth))
-			p.wantEnd()
+			p.wantRefused(rejectAuth)
 		}},
 		{"no-choice", "client-protocol 2.3", func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			p.halfClose()
 			p.wantEnd()
 		}},
@@ -196,9 +178,7 @@ func TestAuthentication(t *testing.T) {
 			p.want("list and acceptance", slicesJoin(list("NULL"), accept("#"+user+"#"+c.server.name)))
 		}},
 		{"pipelined-messages", "client-protocol 2.4", func(c *conversation) {
-			p := c.dial("a")
-			p.send(connect(c.user("a"), 1))
-			p.want("the list", list("NULL"))
+			p := c.begin("a")
 			p.me = c.private("a")
 			g := c.group("g")
 			m := p.message(agreed, "behind the choice", g)
@@ -223,8 +203,7 @@ func TestAuthentication(t *testing.T) {
 		{"refused-with-more-behind", "client-protocol 2.5", func(c *conversation) {
 			p := c.dial("a")
 			p.send(connect("a b", 1), bytes.Repeat([]byte{1}, 10000))
-			p.want("its answer", reject(rejectIllegalName))
-			p.wantEnd()
+			p.wantRefused(rejectIllegalName)
 		}},
 	})
 }

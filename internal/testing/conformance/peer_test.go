@@ -9,6 +9,7 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -100,11 +101,39 @@ func (c *conversation) openWith(s string, flags byte) *peer {
 // handshake is the usual one.
 func (p *peer) handshake(flags byte) {
 	p.c.Helper()
-	p.send(connect(p.c.user(p.what), flags))
+	p.handshakeAs(p.c.user(p.what), flags)
+}
+
+// handshakeAs is handshake for a name as it travels.
+func (p *peer) handshakeAs(user string, flags byte) {
+	p.c.Helper()
+	p.send(connect(user, flags))
 	p.want("the list", list("NULL"))
 	p.send(choice("NULL"))
-	p.me = p.c.private(p.what)
+	p.wantAccepted(user)
+}
+
+// begin connects as the user s, and reads the list of methods.
+func (c *conversation) begin(s string) *peer {
+	c.Helper()
+	p := c.dial(s)
+	p.send(connect(c.user(s), 1))
+	p.want("the list", list("NULL"))
+	return p
+}
+
+// wantAccepted reads the acceptance of a user.
+func (p *peer) wantAccepted(user string) {
+	p.c.Helper()
+	p.me = "#" + user + "#" + p.c.server.name
 	p.want("acceptance", accept(p.me))
+}
+
+// wantRefused reads a refusal, and then the end of the connection.
+func (p *peer) wantRefused(code int8) {
+	p.c.Helper()
+	p.want("its answer", reject(code))
+	p.wantEnd()
 }
 
 // send writes in the conversation's way. It may fail if the daemon has closed: the daemon's bytes show that.
@@ -214,20 +243,7 @@ func (p *peer) reset() {
 }
 
 // joins makes members of a group, in this order, and reads what each gets. It returns the id of the last view.
-func joins(group string, peers ...*peer) (id gid) {
-	var members []string
-	for i, p := range peers {
-		p.c.Helper()
-		members = append(members, p.me)
-		slices.Sort(members)
-		p.send(p.request(join, group))
-		for _, q := range peers[:i+1] {
-			got := q.wantView(view{cause: byJoin, group: group, members: members, who: p.me})
-			if q != peers[0] && got != id {
-				p.c.Fatalf("%s and %s have different ids of the same view: % x, % x", peers[0].what, q.what, id, got)
-			}
-			id = got
-		}
-	}
-	return id
+func joins(group string, peers ...*peer) gid {
+	byName := func(p, q *peer) int { return strings.Compare(p.me, q.me) }
+	return joinAcross(group, slices.SortedFunc(slices.Values(peers), byName), peers...)
 }

@@ -60,8 +60,7 @@ func testRejected(t *testing.T, loop host.LoopKind) {
 		m.send(connect("mallory", 1))
 		m.want("the list", list("NULL"))
 		m.send(choice("NULL"))
-		m.want("its answer", reject(rejectAuth))
-		m.wantEnd()
+		m.wantRefused(rejectAuth)
 
 		st := c.stage()
 		stay, quiet := c.group("stay"), c.group("quiet")

@@ -199,13 +199,6 @@ func TestLeave(t *testing.T) {
 
 func TestDisconnect(t *testing.T) {
 	const kills = "client-protocol 4.3; features G7, G24"
-	messages := func(st *stage) (in []byte, out [][]byte) {
-		for i, typ := range []uint32{fifo, causal, agreed, safe, fifo} {
-			m := st.message(typ, fmt.Sprint("last words ", i))
-			in, out = append(in, m.bytes()...), append(out, m.delivered())
-		}
-		return in, out
-	}
 	gone := func(st *stage, before ...[]byte) {
 		st.Helper()
 		for _, b := range before {
@@ -213,6 +206,20 @@ func TestDisconnect(t *testing.T) {
 		}
 		st.r.wantView(view{cause: byDisconnect, group: st.group, members: []string{st.r.me}, who: st.s.me})
 		st.r.nothing()
+	}
+	// lastWords is a case in which s ends in some way after its messages in, which must all arrive.
+	lastWords := func(name, cites string, end func(st *stage, in []byte)) testCase {
+		return testCase{name, cites, func(c *conversation) {
+			st := c.stage()
+			var in []byte
+			var out [][]byte
+			for i, typ := range []uint32{fifo, causal, agreed, safe, fifo} {
+				m := st.message(typ, fmt.Sprint("last words ", i))
+				in, out = append(in, m.bytes()...), append(out, m.delivered())
+			}
+			end(st, in)
+			gone(st, out...)
+		}}
 	}
 	run(t, testlong.Cases(t, waysPerShort, ways()), []testCase{
 		drops("kill", kills, func(st *stage) []byte { return st.s.request(kill, st.s.me) }),
@@ -242,17 +249,11 @@ func TestDisconnect(t *testing.T) {
 			s.wantEnd()
 			left := map[string]bool{}
 			for range groups {
-				b, err := r.read(headerSize)
-				if err != nil {
-					c.Fatal(err)
-				}
-				g, _, _ := strings.Cut(string(b[4:36]), "\x00")
-				rest, err := r.read(nameSize + 56)
-				if err != nil {
-					c.Fatal(err)
-				}
-				want := view{cause: byDisconnect, group: g, members: []string{r.me}, who: s.me}.bytes(gid(rest[nameSize : nameSize+12]))
-				if got := slicesJoin(b, rest); string(got) != string(want) {
+				got := r.next()
+				g, _, _ := strings.Cut(string(got[4:36]), "\x00")
+				id := gid(got[headerSize+nameSize:])
+				want := view{cause: byDisconnect, group: g, members: []string{r.me}, who: s.me}.bytes(id)
+				if string(got) != string(want) {
 					c.Fatal(differ(got, want))
 				}
 				left[g] = true
@@ -264,40 +265,25 @@ func TestDisconnect(t *testing.T) {
 			}
 			r.nothing()
 		}},
-		{"messages-before-kill", "client-protocol 4.3: still multicast, in order", func(c *conversation) {
-			st := c.stage()
-			in, out := messages(st)
+		lastWords("messages-before-kill", "client-protocol 4.3: still multicast, in order", func(st *stage, in []byte) {
 			st.s.send(in, st.s.request(kill, st.s.me))
-			gone(st, out...)
-		}},
-		{"messages-before-close", "client-protocol 4.3; features G8, G9", func(c *conversation) {
-			st := c.stage()
-			in, out := messages(st)
+		}),
+		lastWords("messages-before-close", "client-protocol 4.3; features G8, G9", func(st *stage, in []byte) {
 			st.s.send(in)
 			st.s.halfClose()
-			gone(st, out...)
-		}},
-		{"messages-before-bad-header", "client-protocol 4.5", func(c *conversation) {
-			st := c.stage()
-			in, out := messages(st)
+		}),
+		lastWords("messages-before-bad-header", "client-protocol 4.5", func(st *stage, in []byte) {
 			st.s.send(in, st.message(0, "").bytes())
-			gone(st, out...)
-		}},
-		{"partial-header-before-close", "client-protocol 4.3: a part is discarded", func(c *conversation) {
-			st := c.stage()
-			in, out := messages(st)
+		}),
+		lastWords("partial-header-before-close", "client-protocol 4.3: a part is discarded", func(st *stage, in []byte) {
 			st.s.send(in, st.message(agreed, "cut").bytes()[:20])
 			st.s.halfClose()
-			gone(st, out...)
-		}},
-		{"partial-data-before-close", "client-protocol 4.3: a part is discarded", func(c *conversation) {
-			st := c.stage()
-			in, out := messages(st)
+		}),
+		lastWords("partial-data-before-close", "client-protocol 4.3: a part is discarded", func(st *stage, in []byte) {
 			m := st.message(agreed, "cut").bytes()
 			st.s.send(in, m[:len(m)-1])
 			st.s.halfClose()
-			gone(st, out...)
-		}},
+		}),
 		{"reset", "client-protocol 4.3, 5.6; features G9", func(c *conversation) {
 			st := c.stage()
 			st.s.reset()
