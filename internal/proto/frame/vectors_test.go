@@ -4,70 +4,19 @@ package frame
 
 import (
 	"bytes"
-	"encoding/hex"
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"reflect"
 	"testing"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/conformance"
 )
 
-// record is one unit of a capture in testdata/vectors: bytes between real clients and a Spread daemon. The records of a
-// file are in the order of time, except for deliveries to different connections.
-type record struct {
-	Seq        int
-	Connection string
-	Dir, Kind  string
-	Hex        string
-	Decoded    struct {
-		ByteOrder     string `json:"byte_order"`
-		Type          string
-		Sender        string
-		Groups        []string
-		HintByteOrder string `json:"hint_byte_order"`
-		MessType      int16  `json:"mess_type"`
-		DataLen       int32  `json:"data_len"`
-		DataHex       string `json:"data_hex"`
-		Membership    *struct {
-			GID   [3]int64   `json:"gid"`
-			Sets  [][]string `json:"vs_sets"`
-			Local *int       `json:"local_vs_index"`
-		}
-		Version      []uint8
-		Flags        byte
-		Name         string
-		List         string
-		Methods      []string
-		PrivateGroup string `json:"private_group"`
-		Code         int
-	}
-}
-
-func eachRecord(t *testing.T, do func(t *testing.T, file string, r *record, raw []byte)) {
+func eachRecord(t *testing.T, do func(t *testing.T, file string, r *conformance.Record, raw []byte)) {
 	t.Helper()
-	files, err := filepath.Glob("../../../testdata/vectors/*.json")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no vectors: %v", err)
-	}
-	for _, f := range files {
-		text, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var v struct{ Records []record }
-		if err := json.Unmarshal(text, &v); err != nil {
-			t.Fatalf("%s: %v", f, err)
-		}
-		for i := range v.Records {
-			r := &v.Records[i]
-			raw, err := hex.DecodeString(r.Hex)
-			if err != nil {
-				t.Fatalf("%s record %d: %v", f, r.Seq, err)
-			}
-			do(t, filepath.Base(f), r, raw)
+	for _, c := range conformance.Captures(t, "../../..") {
+		for _, r := range c.Records {
+			do(t, c.Name, &r, r.Bytes)
 		}
 	}
 }
@@ -85,7 +34,7 @@ func cleaned(raw []byte, groups int) []byte {
 
 func TestVectorMessages(t *testing.T) {
 	count := 0
-	eachRecord(t, func(t *testing.T, file string, r *record, raw []byte) {
+	eachRecord(t, func(t *testing.T, file string, r *conformance.Record, raw []byte) {
 		if r.Kind != "message" {
 			return
 		}
@@ -134,10 +83,8 @@ func TestVectorMessages(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", at, err)
 		}
-		for i, w := range d.Membership.GID {
-			if v.ID[i] != uint32(w) {
-				t.Errorf("%s: view id %v, want %v", at, v.ID, d.Membership.GID)
-			}
+		if v.ID != d.Membership.GID {
+			t.Errorf("%s: view id %v, want %v", at, v.ID, d.Membership.GID)
 		}
 		if !reflect.DeepEqual(v.Sets, d.Membership.Sets) || mine != *d.Membership.Local {
 			t.Errorf("%s: sets %q own %d", at, v.Sets, mine)
@@ -207,7 +154,7 @@ func appendAsDaemon(t *testing.T, at string, m *Message, membership bool) []byte
 func TestVectorHandshakes(t *testing.T) {
 	seen := map[string]int{}
 	client := map[string]Version{} // by file and connection
-	eachRecord(t, func(t *testing.T, file string, r *record, raw []byte) {
+	eachRecord(t, func(t *testing.T, file string, r *conformance.Record, raw []byte) {
 		at, who, d := fmt.Sprintf("%s record %d", file, r.Seq), file+r.Connection, &r.Decoded
 		switch r.Kind {
 		case "connect":

@@ -4,12 +4,8 @@ package node
 
 import (
 	"bytes"
-	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -17,6 +13,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/session"
+	"evensong/internal/testing/conformance"
 )
 
 // The captures in testdata/vectors replay against nodes. The test sends the clients' bytes, and compares the output
@@ -25,41 +22,11 @@ import (
 //
 // Captures 23 to 26 are missing: they belong to the flush layer.
 var replays = []struct {
-	daemons []string
-	files   []string
+	daemons     []string
+	first, last int // the numbers of its files
 }{
-	{[]string{"localhost"}, []string{"01", "02", "03", "04", "05", "06", "07", "08", "09", "10", "11", "12", "13", "14", "15", "16", "17", "18"}},
-	{[]string{"d1", "d2", "d3"}, []string{"19", "20", "21", "22"}},
-}
-
-type vector struct {
-	Name    string
-	Records []record
-}
-
-type record struct {
-	Seq        int
-	Connection string
-	Dir        string
-	Kind       string
-	Hex        string
-}
-
-func loadVector(t *testing.T, prefix string) vector {
-	t.Helper()
-	files, _ := filepath.Glob(filepath.Join("..", "..", "..", "testdata", "vectors", prefix+"-*.json"))
-	if len(files) != 1 {
-		t.Fatalf("vector %s: found %v", prefix, files)
-	}
-	b, err := os.ReadFile(files[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	var v vector
-	if err := json.Unmarshal(b, &v); err != nil {
-		t.Fatal(err)
-	}
-	return v
+	{[]string{"localhost"}, 1, 18},
+	{[]string{"d1", "d2", "d3"}, 19, 22},
 }
 
 // replay is one run of vectors against one cluster.
@@ -73,19 +40,19 @@ func TestVectors(t *testing.T) {
 	for _, r := range replays {
 		t.Run(strings.Join(r.daemons, ","), func(t *testing.T) {
 			p := &replay{cluster: newCluster(t, r.daemons...), conns: map[string]*testConn{}, ids: map[[12]byte][12]byte{}}
-			for _, f := range r.files {
-				p.file(loadVector(t, f))
+			for _, v := range conformance.Captures(t, "../../..")[r.first-1 : r.last] {
+				p.file(v)
 			}
 		})
 	}
 }
 
-func (p *replay) file(v vector) {
-	want := map[string][]record{}
+func (p *replay) file(v conformance.Capture) {
+	want := map[string][]conformance.Record{}
 	p.before(v.Name)
 	var order []string
 	for _, r := range v.Records {
-		k := p.connection(v, r)
+		k := p.connection(r)
 		if r.Dir == "daemon->client" {
 			if want[r.Connection] == nil {
 				order = append(order, r.Connection)
@@ -100,11 +67,7 @@ func (p *replay) file(v vector) {
 				k.closed = true
 			}
 		default:
-			b, err := hex.DecodeString(r.Hex)
-			if err != nil {
-				p.t.Fatal(err)
-			}
-			p.send(k, b)
+			p.send(k, r.Bytes)
 		}
 		switch {
 		case v.Name != "22-network-daemon-crash":
@@ -152,7 +115,7 @@ func (p *replay) before(name string) {
 
 // connection finds a record's connection, or makes one. If the capture begins after the handshake, connection performs
 // it.
-func (p *replay) connection(v vector, r record) *testConn {
+func (p *replay) connection(r conformance.Record) *testConn {
 	if k := p.conns[r.Connection]; k != nil && !(k.closed && r.Kind == "connect") {
 		return k
 	}
@@ -172,7 +135,7 @@ func (p *replay) connection(v vector, r record) *testConn {
 	return k
 }
 
-func (p *replay) compare(name, label string, want []record) {
+func (p *replay) compare(name, label string, want []conformance.Record) {
 	k := p.conns[label]
 	for _, r := range want {
 		if r.Kind == "eof" {
@@ -181,10 +144,7 @@ func (p *replay) compare(name, label string, want []record) {
 			}
 			continue
 		}
-		w, err := hex.DecodeString(r.Hex)
-		if err != nil {
-			p.t.Fatal(err)
-		}
+		w := r.Bytes
 		if r.Kind == "accept" && name == "02-handshake-empty-name" {
 			// The daemon invents the name: r<number>-<number>, at most ten characters.
 			n := 5 + int(k.got[4])

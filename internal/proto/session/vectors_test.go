@@ -3,46 +3,22 @@
 package session
 
 import (
-	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"testing"
 
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/conformance"
 )
 
 // TestVectors plays every captured client to a machine. The answers of the handshake must equal the captured bytes, and
 // each message must become the request that the capture names. If the capture of a connection has no handshake, the
 // test adds one.
 func TestVectors(t *testing.T) {
-	files, err := filepath.Glob("../../../testdata/vectors/*.json")
-	if err != nil || len(files) == 0 {
-		t.Fatalf("no vectors: %v", err)
-	}
 	handshakes, messages := 0, 0
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var v struct {
-			Records []struct {
-				Seq                        int
-				Connection, Dir, Kind, Hex string
-				Decoded                    struct {
-					Sender       string
-					PrivateGroup string `json:"private_group"`
-				}
-			}
-		}
-		if err := json.Unmarshal(text, &v); err != nil {
-			t.Fatalf("%s: %v", file, err)
-		}
-		base := filepath.Base(file)
+	for _, v := range conformance.Captures(t, "../../..") {
+		base := v.Name
 		conns := map[string]*driver{}
 		taken := map[string]bool{}
 		connection := func(cfg *Config) *driver {
@@ -61,14 +37,11 @@ func TestVectors(t *testing.T) {
 		}
 		for _, r := range v.Records {
 			at := fmt.Sprintf("%s record %d", base, r.Seq)
-			raw, err := hex.DecodeString(r.Hex)
-			if err != nil {
-				t.Fatal(at, err)
-			}
+			raw := r.Bytes
 			d := conns[r.Connection]
 			if d == nil {
 				cfg := &Config{Daemon: "localhost", Methods: []AuthMethod{Null()}, Buffers: new(buf.Pool)}
-				if base == "05-handshake-reject-auth.json" {
+				if base == "05-handshake-reject-auth" {
 					cfg.Methods = []AuthMethod{Null(), {Name: frame.AuthIP, Required: true, Check: func(netip.Addr, []byte) bool { return false }}}
 				}
 				if r.Kind == "message" && r.Dir == "client->daemon" {
