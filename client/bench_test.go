@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"io"
 	"maps"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,13 +24,10 @@ func BenchmarkReceive(b *testing.B) {
 	}
 	// Large messages among small ones. The reported bytes are the average.
 	flows["mixed"] = slices.Concat(flows["65000"], bytes.Repeat(flows["100"], 20))
-	for _, network := range []string{"unix", "tcp"} {
+	for _, network := range networks() {
 		for _, flow := range slices.Sorted(maps.Keys(flows)) {
 			for _, way := range []string{"copy", "pooled"} {
 				b.Run(network+"/"+flow+"/"+way, func(b *testing.B) {
-					if network == "unix" && runtime.GOOS == "windows" {
-						b.Skip("no Unix sockets")
-					}
 					some := flows[flow]
 					chunk := bytes.Repeat(some, 1+64<<10/len(some))
 					var opts []Option
@@ -69,11 +65,14 @@ func BenchmarkReceive(b *testing.B) {
 func BenchmarkMulticast(b *testing.B) {
 	for _, size := range payloads {
 		b.Run(strconv.Itoa(size), func(b *testing.B) {
-			c := dial(b, pipeOverTCP(b, func(p *peer) {
+			ctx := testContext(b)
+			c, err := Dial(ctx, listen(b, "tcp", func(p *peer) { // so that the figures include system calls
 				p.accept("#me#d")
 				io.Copy(io.Discard, p.nc)
 			}))
-			ctx := testContext(b)
+			if err != nil {
+				b.Fatal(err)
+			}
 			data := make([]byte, size)
 			b.SetBytes(int64(size))
 			b.ReportAllocs()
@@ -85,12 +84,6 @@ func BenchmarkMulticast(b *testing.B) {
 			c.Abort()
 		})
 	}
-}
-
-// pipeOverTCP is like serve, over a loopback connection, so that the figures include system calls.
-func pipeOverTCP(b *testing.B, script func(p *peer)) Option {
-	addr := listen(b, "tcp", script)
-	return WithDialFunc(dialTo(addr))
 }
 
 // TestAllocations checks the two hot paths. Sending a message allocates nothing. Receiving one allocates the message

@@ -22,10 +22,7 @@ import (
 )
 
 func TestRealSockets(t *testing.T) {
-	for _, network := range []string{"tcp", "unix"} {
-		if network == "unix" && runtime.GOOS == "windows" {
-			continue
-		}
+	for _, network := range networks() {
 		t.Run(network, func(t *testing.T) {
 			var frames []*frame.Message
 			done := make(chan struct{})
@@ -127,10 +124,7 @@ func TestDialFailures(t *testing.T) {
 // TestRefusedBeforeReading has a daemon that refuses a client and closes the connection before it reads, as with its
 // quota.
 func TestRefusedBeforeReading(t *testing.T) {
-	for _, network := range []string{"tcp", "unix"} {
-		if network == "unix" && runtime.GOOS == "windows" {
-			continue
-		}
+	for _, network := range networks() {
 		addr := listen(t, network, func(p *peer) { p.send([]byte{frame.ErrRejectQuota.Byte()}) })
 		c, err := Dial(testContext(t), addr)
 		if err == nil {
@@ -159,6 +153,7 @@ func TestDialUnreachable(t *testing.T) {
 		want Code
 	}{
 		{free, nil, ErrCouldNotConnect},
+		{"evensong://" + free, nil, ErrCouldNotConnect},
 		{"unix:" + testcluster.ShortDir(t) + "/none", nil, ErrCouldNotConnect},
 		{"4803@nohost", []Option{notFound}, ErrIllegalAddress},
 		{"nohost", nil, ErrIllegalAddress},
@@ -181,6 +176,8 @@ func TestDialUnreachable(t *testing.T) {
 		}
 		if !errors.Is(err, tt.want) {
 			t.Errorf("Dial(%q): %v, want %v", tt.addr, err, tt.want)
+		} else if tt.want == ErrCouldNotConnect && !strings.Contains(err.Error(), "start a daemon at this address") {
+			t.Errorf("Dial(%q) does not tell the user to start a daemon: %v", tt.addr, err)
 		}
 	}
 }
@@ -452,7 +449,8 @@ func TestCloseWakes(t *testing.T) {
 	c := dial(t, WithSendBuffer(1), WithCloseTimeout(20*time.Millisecond), serve(t, func(p *peer) {
 		p.accept("#me#d")
 		io.Copy(io.Discard, io.LimitReader(p.nc, 1)) // reads one byte of the first message and then nothing
-		io.ReadFull(&blocked{p.nc}, make([]byte, 1))
+		for p.send([]byte{0}) {                      // without reading, only a write detects the end
+		}
 	}))
 	ctx := testContext(t)
 	var wg sync.WaitGroup
@@ -480,18 +478,6 @@ func TestCloseWakes(t *testing.T) {
 		t.Errorf("Close: %v", err)
 	}
 	wg.Wait()
-}
-
-// blocked waits until the other side is closed, without reading.
-type blocked struct{ net.Conn }
-
-func (b *blocked) Read(p []byte) (int, error) {
-	// An empty write to a pipe returns at once. Without reading, only a write of some bytes detects the end.
-	_, err := b.Conn.Write(make([]byte, 1))
-	for err == nil {
-		_, err = b.Conn.Write(make([]byte, 1))
-	}
-	return 0, err
 }
 
 func TestSendCanceled(t *testing.T) {
@@ -820,21 +806,6 @@ func TestServiceString(t *testing.T) {
 	} {
 		if got := s.String(); got != want {
 			t.Errorf("Service(%#x) = %q, want %q", uint32(s), got, want)
-		}
-	}
-}
-
-// TestNobodyThere: if no daemon listens, the error tells the user to start one.
-func TestNobodyThere(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := ln.Addr().String()
-	ln.Close()
-	for _, where := range []string{addr, "unix:" + testcluster.ShortDir(t) + "/none", "evensong://" + addr} {
-		if _, err := Dial(t.Context(), where); !errors.Is(err, ErrCouldNotConnect) || !strings.Contains(err.Error(), "start a daemon at this address") {
-			t.Errorf("%s: %v", where, err)
 		}
 	}
 }

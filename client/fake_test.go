@@ -4,12 +4,10 @@ package client
 
 import (
 	"context"
-	"encoding/hex"
-	"encoding/json"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -53,6 +51,14 @@ func serve(t testing.TB, script func(p *peer)) Option {
 		wg.Wait()
 	})
 	return WithDialFunc(func(context.Context, string, string) (net.Conn, error) { return ours, nil })
+}
+
+// networks returns the kinds of sockets that this system has.
+func networks() []string {
+	if runtime.GOOS == "windows" {
+		return []string{"tcp"}
+	}
+	return []string{"tcp", "unix"}
 }
 
 // listen is like serve, with a real listener. network is "tcp" or "unix". It returns the address for Dial.
@@ -179,68 +185,4 @@ func next[E Event](t testing.TB, c *Conn) E {
 func regular(sender, group string, messType int16, data string) []byte {
 	return frame.AppendRegular(nil, frame.TypeAgreed, sender, frame.NewHint(messType, frame.LittleEndian),
 		[][]byte{[]byte(group)}, []byte(data))
-}
-
-// vector is a capture of bytes between real clients and a Spread daemon (testdata/vectors).
-type vector struct {
-	Name    string
-	Client  string
-	Records []record
-}
-
-type record struct {
-	Connection, Dir, Kind, Hex string
-	Decoded                    struct {
-		ByteOrder     string   `json:"byte_order"`
-		HintByteOrder string   `json:"hint_byte_order"`
-		TypeBits      []string `json:"type_bits"`
-		Type          string
-		Sender        string
-		Groups        []string
-		MessType      int16  `json:"mess_type"`
-		DataHex       string `json:"data_hex"`
-		Membership    *struct {
-			GID          [3]uint32
-			VSSets       [][]string `json:"vs_sets"`
-			LocalVSIndex int        `json:"local_vs_index"`
-		}
-		Transition *struct{ GID [3]uint32 }
-	}
-}
-
-func (r *record) bytes(t testing.TB) []byte {
-	b, err := hex.DecodeString(r.Hex)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
-func loadVectors(t testing.TB) []vector {
-	t.Helper()
-	files, err := filepath.Glob("../testdata/vectors/*.json")
-	if err != nil || len(files) < 26 {
-		t.Fatalf("found %d vector files, want 26 (%v)", len(files), err)
-	}
-	var all []vector
-	for _, f := range files {
-		b, err := os.ReadFile(f)
-		if err != nil {
-			t.Fatal(err)
-		}
-		var v vector
-		if err := json.Unmarshal(b, &v); err != nil {
-			t.Fatalf("%s: %v", f, err)
-		}
-		all = append(all, v)
-	}
-	return all
-}
-
-// dialTo always opens a TCP connection to addr.
-func dialTo(addr string) DialFunc {
-	return func(ctx context.Context, _, _ string) (net.Conn, error) {
-		var d net.Dialer
-		return d.DialContext(ctx, "tcp", addr)
-	}
 }

@@ -9,16 +9,18 @@ import (
 	"io"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/conformance"
 )
 
 // FuzzReader reads any stream, in pieces of any size. The reader must end with an error that has a code, respect its
 // limits, and return the same events for any pieces. With a single piece, no message is read directly into its data.
 func FuzzReader(f *testing.F) {
-	for _, v := range loadVectors(f) {
+	for _, v := range conformance.Captures(f, "..") {
 		var stream []byte
 		for _, r := range v.Records {
 			if r.Dir == "daemon->client" && r.Kind == "message" {
-				stream = append(stream, r.bytes(f)...)
+				stream = append(stream, r.Bytes...)
 			}
 		}
 		f.Add(stream, uint16(7), false)

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"runtime"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -37,6 +36,22 @@ func testReader(read func(b, more []byte) (int, error), buffer int, native bool,
 		r.parts.Limit = frame.MaxNativeBody
 	}
 	return r
+}
+
+// readEvent reads until the next event is complete.
+func readEvent(t *testing.T, r *reader) Event {
+	for {
+		ev, _, err := r.event()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if ev != nil {
+			return ev
+		}
+		if err := r.fill(); err != nil {
+			t.Fatal(err)
+		}
+	}
 }
 
 // describe returns a short text with all properties of an event.
@@ -227,18 +242,7 @@ func TestLargeIsDirect(t *testing.T) {
 			return n + m, err
 		}, defaultReadBuffer, native)
 		for range messages {
-			for {
-				ev, _, err := r.event()
-				if err != nil {
-					t.Fatal(err)
-				}
-				if ev != nil {
-					break
-				}
-				if err := r.fill(); err != nil {
-					t.Fatal(err)
-				}
-			}
+			readEvent(t, r)
 		}
 		if reads > messages+1 || buffered > defaultReadBuffer+messages*aheadBytes {
 			t.Errorf("Evensong protocol %v: %d messages took %d reads, and %d bytes went through the buffer", native, messages, reads, buffered)
@@ -263,7 +267,7 @@ func TestLargeClaims(t *testing.T) {
 		{"the longest frame", true, append(whole.Append(nil), nativeBody...)},
 		{"the longest body in pieces", true, append(append(piece.Append(nil), claim...), nativeBody...)},
 	} {
-		source := io.MultiReader(bytes.NewReader(tt.start), io.LimitReader(zeros{}, 1<<20))
+		source := bytes.NewReader(slices.Concat(tt.start, make([]byte, 1<<20)))
 		got, step := 0, 1
 		r := testReader(func(b, _ []byte) (int, error) {
 			n, err := source.Read(b[:min(len(b), step)])
@@ -293,14 +297,6 @@ func TestLargeClaims(t *testing.T) {
 	}
 }
 
-// zeros has any number of them.
-type zeros struct{}
-
-func (zeros) Read(p []byte) (int, error) {
-	clear(p)
-	return len(p), nil
-}
-
 // TestLargeAllocatesNothing: with a pool, a message that is read directly into its data allocates nothing.
 func TestLargeAllocatesNothing(t *testing.T) {
 	one := regular("#a#d", "g", 1, strings.Repeat("x", 65000))
@@ -316,21 +312,7 @@ func TestLargeAllocatesNothing(t *testing.T) {
 			at = (at + n) % len(one)
 			return n, nil
 		}, minReadBuffer, false, opts...)
-		if got := testing.AllocsPerRun(100, func() {
-			for {
-				ev, _, err := r.event()
-				if err != nil {
-					t.Fatal(err)
-				}
-				if ev != nil {
-					ev.(*Message).Release()
-					return
-				}
-				if err := r.fill(); err != nil {
-					t.Fatal(err)
-				}
-			}
-		}); got > want {
+		if got := testing.AllocsPerRun(100, func() { readEvent(t, r).(*Message).Release() }); got > want {
 			t.Errorf("receiving with pool %v allocates %v times, want %v", pooled, got, want)
 		}
 	}
@@ -341,10 +323,7 @@ func TestLargeOverSockets(t *testing.T) {
 	testlong.Test(t, "large data")
 	stream := largeStream(false, nil)
 	want := readAll(t, stream, len(stream)+1, false)
-	for _, network := range []string{"tcp", "unix", "pipe"} {
-		if network == "unix" && runtime.GOOS == "windows" {
-			continue
-		}
+	for _, network := range append(networks(), "pipe") {
 		for _, pooled := range []bool{false, true} {
 			for _, piece := range []int{1, 97, 9000, 70000, len(stream)} {
 				script := func(p *peer) {
@@ -406,10 +385,7 @@ func sameEvents(got, counted string) bool {
 // TestLargeIsCutOff: a session ends in the middle of a large message, because of the daemon, Close, or a missing ping.
 func TestLargeIsCutOff(t *testing.T) {
 	one := regular("#a#d", "g", 1, strings.Repeat("x", 65000))
-	for _, network := range []string{"tcp", "unix"} {
-		if network == "unix" && runtime.GOOS == "windows" {
-			continue
-		}
+	for _, network := range networks() {
 		for _, there := range []int{100, 40000, len(one) - 1} {
 			for _, way := range []string{"daemon", "close", "abort"} {
 				sent := make(chan struct{})

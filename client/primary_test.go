@@ -21,11 +21,7 @@ func TestPrimary(t *testing.T) {
 	ctx := within(t)
 	dial := func(addr, name string, opts ...client.Option) *client.Conn {
 		t.Helper()
-		c, err := client.Dial(ctx, addr, append(opts, client.WithName(name))...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
+		c := dialDaemon(t, addr, name, opts...)
 		if err := c.Join(ctx, name); err != nil { // in a separate group, which no other session leaves
 			t.Fatal(err)
 		}

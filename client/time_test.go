@@ -27,12 +27,9 @@ func TestDialTimeLimit(t *testing.T) {
 // TestCloseTimeLimit has a daemon that neither reads nor ends the session.
 func TestCloseTimeLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := Dial(t.Context(), "4803@test", silentAfter(t, true))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := dial(t, silentAfter(t, true))
 		begin := time.Now()
-		err = c.Close()
+		err := c.Close()
 		if took := time.Since(begin); !errors.Is(err, ErrConnectionClosed) || took != defaultCloseTimeout {
 			t.Errorf("after %v: %v", took, err)
 		}
@@ -43,16 +40,13 @@ func TestCloseTimeLimit(t *testing.T) {
 // Close returns no error.
 func TestCloseWithoutAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := Dial(t.Context(), "4803@test", WithCloseTimeout(time.Second), serve(t, func(p *peer) {
+		c := dial(t, WithCloseTimeout(time.Second), serve(t, func(p *peer) {
 			p.accept("#me#d")
 			p.drain()
 			p.receive()
 		}))
-		if err != nil {
-			t.Fatal(err)
-		}
 		begin := time.Now()
-		err = c.Close()
+		err := c.Close()
 		if took := time.Since(begin); err != nil || took != time.Second {
 			t.Errorf("after %v: %v", took, err)
 		}
@@ -62,16 +56,13 @@ func TestCloseWithoutAnswer(t *testing.T) {
 // TestIdleSession waits for a day. A session in the Spread protocol has no timers.
 func TestIdleSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, err := Dial(t.Context(), "4803@test", serve(t, func(p *peer) {
+		c := dial(t, serve(t, func(p *peer) {
 			p.accept("#me#d")
 			p.nc.SetDeadline(time.Time{})
 			time.Sleep(24 * time.Hour)
 			p.send(regular("#a#d", "g", 1, "good morning"))
 			p.drain()
 		}))
-		if err != nil {
-			t.Fatal(err)
-		}
 		if ev, err := c.Next(t.Context()); err != nil || ev.GroupName() != "g" {
 			t.Errorf("Next: %v, %v", ev, err)
 		}

@@ -246,21 +246,10 @@ func TestTLSRoam(t *testing.T) {
 	}
 	defer r.Close()
 	for len(r.Conn().Peers()) == 0 { // until b has connected and announced its address
-		if _, err := r.Next(within(t)); err != nil {
-			t.Fatal(err)
-		}
+		next[*client.Peers](t, r)
 	}
 	go a.Close()
-	for {
-		ev, err := r.Next(within(t))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if m, ok := ev.(*client.Moved); ok {
-			if want := "evensongs://" + b.ListenAddrs()[0].String(); m.Address != want {
-				t.Errorf("moved to %s, want %s", m.Address, want)
-			}
-			return
-		}
+	if m, want := next[*client.Moved](t, r), "evensongs://"+b.ListenAddrs()[0].String(); m.Address != want {
+		t.Errorf("moved to %s, want %s", m.Address, want)
 	}
 }

@@ -3,8 +3,8 @@
 package client
 
 import (
+	"bytes"
 	"context"
-	"encoding/hex"
 	"errors"
 	"slices"
 	"strconv"
@@ -12,18 +12,19 @@ import (
 	"testing"
 
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/conformance"
 )
 
 // TestHandshakeVectors plays each captured handshake. The client must write the same bytes and understand the answers.
 func TestHandshakeVectors(t *testing.T) {
 	played := 0
-	for _, v := range loadVectors(t) {
+	for _, v := range conformance.Captures(t, "..") {
 		// Skip captures of old clients and of other client libraries, which write other bytes.
 		if strings.HasPrefix(v.Name, "06-") {
 			continue
 		}
 		for _, name := range connections(v) {
-			var steps []record
+			var steps []conformance.Record
 			for _, r := range v.Records {
 				if r.Connection == name && r.Kind != "message" {
 					steps = append(steps, r)
@@ -41,7 +42,7 @@ func TestHandshakeVectors(t *testing.T) {
 	}
 }
 
-func connections(v vector) (names []string) {
+func connections(v conformance.Capture) (names []string) {
 	for _, r := range v.Records {
 		if !slices.Contains(names, r.Connection) {
 			names = append(names, r.Connection)
@@ -50,14 +51,14 @@ func connections(v vector) (names []string) {
 	return names
 }
 
-func playHandshake(t *testing.T, steps []record) {
-	connect, _, _ := frame.ParseConnect(steps[0].bytes(t))
+func playHandshake(t *testing.T, steps []conformance.Record) {
+	connect, _, _ := frame.ParseConnect(steps[0].Bytes)
 	name := connect.User
-	if !frame.LegalUser(name) && name == "" && steps[0].bytes(t)[4] > 0 {
-		name = string(steps[0].bytes(t)[5:]) // the refused name
+	if !frame.LegalUser(name) && name == "" && steps[0].Bytes[4] > 0 {
+		name = string(steps[0].Bytes[5:]) // the refused name
 	}
 	legal := name == "" || frame.LegalUser(name)
-	hello := steps[0].bytes(t)
+	hello := slices.Clone(steps[0].Bytes)
 	hello[3] &= 0x0f // this client sends no priority, because daemons ignore it
 	var want Code
 	private := ""
@@ -71,11 +72,11 @@ func playHandshake(t *testing.T, steps []record) {
 		for _, s := range steps[1:] {
 			switch s.Dir {
 			case "client->daemon":
-				if !p.expect(s.bytes(t), s.Kind) {
+				if !p.expect(s.Bytes, s.Kind) {
 					return
 				}
 			case "daemon->client":
-				p.send(s.bytes(t))
+				p.send(s.Bytes)
 			}
 		}
 		p.drain()
@@ -83,11 +84,9 @@ func playHandshake(t *testing.T, steps []record) {
 	for _, s := range steps {
 		switch s.Kind {
 		case "reject":
-			b := s.bytes(t)
-			want = Code(b[len(b)-1])
+			want = Code(s.Bytes[len(s.Bytes)-1])
 		case "accept":
-			b := s.bytes(t)
-			private = string(b[5:])
+			private = string(s.Bytes[5:])
 		}
 	}
 	c, err := Dial(testContext(t), "4803@test", opt, WithName(name), WithMembership(connect.Membership()))
@@ -114,9 +113,9 @@ func playHandshake(t *testing.T, steps []record) {
 // TestDeliveryVectors sends each session of the captures the bytes from its daemon, once in large and once in the
 // smallest pieces. It compares the events with the decoded form in the file.
 func TestDeliveryVectors(t *testing.T) {
-	for _, v := range loadVectors(t) {
+	for _, v := range conformance.Captures(t, "..") {
 		for _, name := range connections(v) {
-			var sent []record
+			var sent []conformance.Record
 			for _, r := range v.Records {
 				if r.Connection == name && r.Dir == "daemon->client" && r.Kind == "message" {
 					sent = append(sent, r)
@@ -132,10 +131,10 @@ func TestDeliveryVectors(t *testing.T) {
 	}
 }
 
-func playDeliveries(t *testing.T, sent []record, piece int) {
+func playDeliveries(t *testing.T, sent []conformance.Record, piece int) {
 	var stream []byte
 	for _, r := range sent {
-		stream = append(stream, r.bytes(t)...)
+		stream = append(stream, r.Bytes...)
 	}
 	c := dial(t, serve(t, func(p *peer) {
 		p.accept("#me#here")
@@ -155,35 +154,35 @@ func playDeliveries(t *testing.T, sent []record, piece int) {
 	}
 }
 
-func compareEvent(t *testing.T, ev Event, r *record) {
+func compareEvent(t *testing.T, ev Event, r *conformance.Record) {
 	t.Helper()
 	d := &r.Decoded
 	switch ev := ev.(type) {
 	case *Message:
-		data, _ := hex.DecodeString(d.DataHex)
 		typ, _ := strconv.ParseUint(strings.TrimPrefix(d.Type, "0x"), 16, 32)
 		if ev.Sender != d.Sender || !slices.Equal(ev.Groups, d.Groups) || ev.Type != d.MessType ||
 			ev.Service != Service(typ) || ev.EndianMismatch != (d.HintByteOrder != hostOrder.String()[:len(d.HintByteOrder)]) {
 			t.Errorf("message %+v, want %+v", ev, d)
 		}
-		if d.DataHex != "" && string(ev.Data) != string(data) {
-			t.Errorf("data %x, want %x", ev.Data, data)
+		if len(d.Data) > 0 && !bytes.Equal(ev.Data, d.Data) {
+			t.Errorf("data %x, want %x", ev.Data, d.Data)
 		}
 	case *View:
 		if d.Membership == nil {
 			t.Fatalf("view for %v", d.TypeBits)
 		}
-		if ev.Group != d.Sender || ev.ID != d.Membership.GID || !slices.Equal(ev.Members, d.Groups) || ev.Mine != d.Membership.LocalVSIndex {
+		if ev.Group != d.Sender || ev.ID != d.Membership.GID || !slices.Equal(ev.Members, d.Groups) ||
+			ev.Mine != *d.Membership.Local {
 			t.Errorf("view %+v, want %+v", ev, d)
 		}
-		if !slices.EqualFunc(ev.VSSets, d.Membership.VSSets, func(a, b []string) bool { return slices.Equal(a, b) }) {
-			t.Errorf("vs sets %v, want %v", ev.VSSets, d.Membership.VSSets)
+		if !slices.EqualFunc(ev.VSSets, d.Membership.Sets, func(a, b []string) bool { return slices.Equal(a, b) }) {
+			t.Errorf("vs sets %v, want %v", ev.VSSets, d.Membership.Sets)
 		}
 		if bit := "CAUSED_BY_" + strings.ToUpper(ev.Cause.String()); !slices.Contains(d.TypeBits, bit) {
 			t.Errorf("cause %v, want one of %v", ev.Cause, d.TypeBits)
 		}
 		changed := ev.Joined + ev.Left + ev.Disconnected
-		if (ev.Cause == CausedByNetwork) != (changed == "") || changed != "" && changed != d.Membership.VSSets[0][0] {
+		if (ev.Cause == CausedByNetwork) != (changed == "") || changed != "" && changed != d.Membership.Sets[0][0] {
 			t.Errorf("changed member %q with cause %v", changed, ev.Cause)
 		}
 	case *Transition:
@@ -202,12 +201,12 @@ func compareEvent(t *testing.T, ev Event, r *record) {
 // TestRequestVectors repeats the requests of the captured C clients. The frames must have the same bytes.
 func TestRequestVectors(t *testing.T) {
 	n := 0
-	for _, v := range loadVectors(t) {
+	for _, v := range conformance.Captures(t, "..") {
 		for _, r := range v.Records {
 			if r.Dir != "client->daemon" || r.Kind != "message" || r.Decoded.ByteOrder != "little" || r.Decoded.HintByteOrder != "little" {
 				continue
 			}
-			want := r.bytes(t)
+			want := []byte(r.Bytes)
 			m, size, _ := frame.ParseReceived(want)
 			if size != len(want) {
 				t.Fatalf("%s: a record is not one frame", v.Name)
