@@ -37,17 +37,7 @@ func example(t *testing.T, header, daemon string) string {
 func run(t *testing.T, program string) (io.Writer, *bufio.Reader) {
 	t.Helper()
 	cmd := interop.Command(t, program)
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	in, out := interop.Start(t, cmd)
 	limit := time.AfterFunc(time.Minute, func() { _ = cmd.Process.Kill() })
 	t.Cleanup(func() {
 		limit.Stop()

@@ -61,17 +61,7 @@ func startProcess(t *testing.T, name, peer string) (tcp, udp string, process *os
 	cmd.Cancel = nil // it must stop in order
 	cmd.Env = append(os.Environ(), "EVENSONG_C_DAEMON="+name, "EVENSONG_C_PEER="+peer)
 	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	in, out := interop.Start(t, cmd)
 	t.Cleanup(func() {
 		in.Close()
 		if err := cmd.Wait(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
@@ -115,11 +116,7 @@ func goProgram(t *testing.T, address string) func(string) string {
 func pythonProgram(t *testing.T, kind, address string) func(string) string {
 	cmd := python(t, "-W", "ignore", "-m", "testdata.stays", kind, address)
 	cmd.Stderr, cmd.Cancel = os.Stderr, nil // the end of its input ends the program
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
-		t.Fatal(err)
-	}
+	in, out := interop.Start(t, cmd)
 	t.Cleanup(func() {
 		in.Close()
 		if err := cmd.Wait(); err != nil {

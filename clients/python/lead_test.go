@@ -7,7 +7,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"testing"
@@ -34,6 +36,18 @@ with evensong.Space(sys.argv[1], "together") as space:
 
 func nothing(context.Context, replicated.Token) error { return nil }
 
+// dialogue returns the command for a script, its input, and a function that reads the next line of its output.
+func dialogue(t *testing.T, script, address string) (cmd *exec.Cmd, in io.WriteCloser, line func() string) {
+	cmd = python(t, "-c", script, address)
+	cmd.Stderr = os.Stderr
+	in, out := interop.Pipes(t, cmd)
+	lines := bufio.NewScanner(out)
+	return cmd, in, func() string {
+		lines.Scan()
+		return lines.Text()
+	}
+}
+
 // TestLeadTogether: Go and Python programs exclude each other in an election, and name the same leader and term.
 func TestLeadTogether(t *testing.T) {
 	testlong.Test(t, "many Python processes")
@@ -43,21 +57,7 @@ func TestLeadTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	cmd := python(t, "-c", leadScript, addrs[0])
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	lines := bufio.NewScanner(out)
-	line := func() string {
-		lines.Scan()
-		return lines.Text()
-	}
+	cmd, in, line := dialogue(t, leadScript, addrs[0])
 
 	var first replicated.Token
 	if err := s.Lead(t.Context(), "mailer", func(_ context.Context, term replicated.Token) error {

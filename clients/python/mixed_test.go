@@ -49,16 +49,7 @@ func TestMixed(t *testing.T) {
 func startLone(t *testing.T, program string) string {
 	t.Helper()
 	cmd := interop.Command(t, program)
-	if _, err := cmd.StdinPipe(); err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	_, out := interop.Start(t, cmd)
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test kills it
 	address, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {

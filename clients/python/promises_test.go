@@ -17,6 +17,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/shared/dataclient"
+	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
@@ -94,17 +95,7 @@ func checkPromises(t *testing.T, name string, at addresses, table string) {
 func drivePython(t *testing.T, class string, at addresses, replies *mailboxes) driver {
 	cmd := python(t, "testdata/caller.py", class, at.full, at.readOnly)
 	cmd.Env, cmd.Stderr = append(os.Environ(), "PYTHONPATH=."), os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	in, out := interop.Start(t, cmd)
 	t.Cleanup(func() { _ = cmd.Wait() }) // the end of the test has killed it
 	go func() {
 		for lines := bufio.NewScanner(out); lines.Scan(); {

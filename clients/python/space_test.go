@@ -4,8 +4,7 @@ package python_test
 
 import (
 	"context"
-	"os"
-	"strings"
+	"strconv"
 	"testing"
 
 	"evensong/internal/testing/interop"
@@ -48,25 +47,7 @@ func TestLockTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	cmd := python(t, "-c", lockScript, addrs[0])
-	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	line := func() string {
-		b, one := []byte{}, make([]byte, 1)
-		for {
-			if _, err := out.Read(one); err != nil || one[0] == '\n' {
-				return string(b)
-			}
-			b = append(b, one[0])
-		}
-	}
+	cmd, in, line := dialogue(t, lockScript, addrs[0])
 	var first replicated.Token
 	if err := s.Lock(t.Context(), "report", func(_ context.Context, token replicated.Token) error {
 		first = token
@@ -87,11 +68,7 @@ func TestLockTogether(t *testing.T) {
 	}
 	in.Write([]byte("\n"))
 	if err := s.Lock(t.Context(), "report", func(_ context.Context, third replicated.Token) error {
-		var n int64
-		for _, c := range second {
-			n = 10*n + int64(c-'0')
-		}
-		if strings.Trim(second, "0123456789") != "" || int64(first) >= n || n >= int64(third) {
+		if n, err := strconv.ParseUint(second, 10, 64); err != nil || uint64(first) >= n || n >= uint64(third) {
 			t.Errorf("tokens %d, %s, %d do not grow", first, second, third)
 		}
 		return nil

@@ -62,17 +62,7 @@ func otherMember(t *testing.T, h *history, program func(args ...string) *exec.Cm
 	t.Helper()
 	cmd := program(addr, name, fmt.Sprint(number), fmt.Sprint(rounds))
 	cmd.Stderr = os.Stderr
-	in, err := cmd.StdinPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	in, out := Start(t, cmd)
 	m := &member{name: name, ready: make(chan struct{}), complete: make(chan struct{})}
 	done := make(chan struct{})
 	go func() {
