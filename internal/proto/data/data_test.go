@@ -238,11 +238,7 @@ func TestSnapshot(t *testing.T) {
 	for seed := range uint64(200) {
 		s := New(1000)
 		random(s, rand.New(rand.NewPCG(seed, 1)), 100)
-		b := s.Snapshot()
-		c, err := Restore(b, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := restored(t, s)
 		random(s, rand.New(rand.NewPCG(seed, 2)), 100)
 		random(c, rand.New(rand.NewPCG(seed, 2)), 100)
 		if s.Sum() != c.Sum() || !bytes.Equal(slices.Concat(s.Snapshot()...), slices.Concat(c.Snapshot()...)) {
@@ -298,8 +294,7 @@ func FuzzUpdate(f *testing.F) {
 		f.Add(b)
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		s := New(1000)
-		s.Apply(update.AppendRules(nil, 1+uint64(len(b)%Rules)))
+		s := newWithRules(1 + uint64(len(b)%Rules))
 		c, other := enter(s, 1), enter(s, 2)
 		other.transact(nil, expiring("m", "e", time.Second), putEphemeral("lock:l", "k"))
 		other.transact(nil, put("m", "k", "v"), putEphemeral("m", "t"),

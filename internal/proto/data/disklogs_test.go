@@ -15,7 +15,7 @@ func TestDiskLogsFollowTheData(t *testing.T) {
 	c := enter(s, 1)
 	apply := func(writes ...update.Write) {
 		t.Helper()
-		a := s.Apply(c.next("").AppendTransact(nil, nil, writes))
+		a := c.transact(nil, writes...)
 		if a.Answer.Outcome != update.Done {
 			t.Fatalf("%v: %v", writes, a.Answer)
 		}
@@ -52,11 +52,7 @@ func TestDiskLogsFollowTheData(t *testing.T) {
 	if s.DiskLogs()[0] != before {
 		t.Error("an operation has made the state parse the entries again")
 	}
-	restored, err := Restore(s.Snapshot(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	want(restored, 1, 1)
+	want(restored(t, s), 1, 1)
 
 	s.Apply(update.AppendLeave(nil, client))
 	want(s, 0, 0)

@@ -47,11 +47,9 @@ func TestForecastOfNumbers(t *testing.T) {
 	ends := 0
 	for seed := range testseed.Of(t, 200, 2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		s := New(1000)
-		s.Apply(update.AppendRules(nil, Rules))
+		s := newWithRules(Rules)
 		c := enter(s, 7)
-		s.Apply(c.next("").AppendTransact(nil, nil,
-			[]update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: "e"}}))
+		c.transact(nil, putEphemeral("m", "e"))
 		var f update.Forecast
 		for range 30 {
 			switch r.IntN(10) {
@@ -78,8 +76,7 @@ func TestForecastOfNumbers(t *testing.T) {
 func TestForecastOfOpenOperations(t *testing.T) {
 	s := New(1000)
 	c := enter(s, 7)
-	s.Apply(c.next("").AppendTransact(nil, nil,
-		[]update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: "e"}}))
+	c.transact(nil, putEphemeral("m", "e"))
 	for range 10 {
 		s.Apply(c.next("m").AppendDelete(nil, "k"))
 	}
@@ -116,8 +113,7 @@ func TestForecastOfOldNumbers(t *testing.T) {
 			return o.AppendCancel(nil)
 		}
 		first := update.Operation{Client: client, Number: 1, Space: "main"}
-		put := first.AppendTransact(nil, nil,
-			[]update.Write{{Do: update.WriteEphemeral, Kind: update.Map, Object: "m", Key: "e"}})
+		put := first.AppendTransact(nil, nil, []update.Write{putEphemeral("m", "e")})
 		updates := [][]byte{update.AppendRegister(nil, 7), put, cancel(6, 5), update.AppendRules(nil, 2), cancel(7, 5)}
 		if name == "registration" {
 			updates = [][]byte{update.AppendRules(nil, 2), cancel(1, 0), cancel(2, 0), update.AppendRegister(nil, 7), put, cancel(3, 2)}
@@ -138,8 +134,7 @@ func FuzzForecast(f *testing.F) {
 	f.Add(o.AppendTransact(nil, []update.Check{{Kind: update.Map, Object: "m", Key: "k", Version: 0}},
 		[]update.Write{{Do: update.WritePut, Kind: update.Map, Object: "m", Key: "k"}}))
 	f.Fuzz(func(t *testing.T, encoded []byte) {
-		s := New(1000)
-		s.Apply(update.AppendRules(nil, Rules))
+		s := newWithRules(Rules)
 		if enter(s, 7).Client != o.Client {
 			t.Fatal("the seed names no client")
 		}

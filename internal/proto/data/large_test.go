@@ -51,11 +51,7 @@ func TestLargeValues(t *testing.T) {
 	}
 }
 
-func withRules(rules uint64) *session {
-	s := New(1000)
-	s.Apply(update.AppendRules(nil, rules))
-	return enter(s, 7)
-}
+func withRules(rules uint64) *session { return enter(newWithRules(rules), 7) }
 
 func TestLargeTransactionOfSmallValues(t *testing.T) {
 	writes := []update.Write{{Key: "a"}, {Key: "b"}}

@@ -20,8 +20,7 @@ func expiring(object, key string, ttl time.Duration) update.Write {
 
 // withLeases returns a state whose map "m" has n entries with a time to live. Their keys do not come in order.
 func withLeases(n int, ttl time.Duration) (*State, *session) {
-	s := New(1000)
-	s.Apply(update.AppendRules(nil, 2))
+	s := newWithRules(2)
 	c := enter(s, 1)
 	for i := 0; i < n; {
 		var writes []update.Write

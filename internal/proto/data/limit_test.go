@@ -63,10 +63,7 @@ func TestSizesBeyond32Bits(t *testing.T) {
 	before := c.s.bytes
 	c.s.beginExact(update.StoreSpace, step)
 	c.s.Apply(nil)
-	s, err := Restore(c.s.Snapshot(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := restored(t, c.s)
 	if s.limit != 8<<30 || s.ceiling != 8<<30 || s.bytes != before+5<<30 || s.Room() <= 0 {
 		t.Errorf("LIMIT: limit %d, ceiling %d, %d bytes, room for %d", s.limit, s.ceiling, s.bytes, s.Room())
 	}

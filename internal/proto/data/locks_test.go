@@ -29,15 +29,9 @@ func TestLocks(t *testing.T) {
 		{func() { s.Apply(update.AppendBegin(nil, 2000)) }, Locks{}},
 	} {
 		step.do()
-		restored, err := Restore(s.Snapshot(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if s.Locks() != step.want || restored.Locks() != step.want {
-			t.Errorf("step %d: %+v, restored %+v, want %+v", i, s.Locks(), restored.Locks(), step.want)
-		}
-		if err := s.CheckInvariants(); err != nil {
-			t.Error(err)
+		again := checkedCopy(t, s)
+		if s.Locks() != step.want || again.Locks() != step.want {
+			t.Errorf("step %d: %+v, restored %+v, want %+v", i, s.Locks(), again.Locks(), step.want)
 		}
 	}
 }

@@ -41,10 +41,6 @@ func TestReadBound(t *testing.T) {
 		if bound != step.want || stored != step.want {
 			t.Fatalf("DATA-10: update %d: the log has %v, and the snapshot %v, want %v", i+1, bound, stored, step.want)
 		}
-		var err error
-		s, err = Restore(s.Snapshot(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		s = restored(t, s)
 	}
 }

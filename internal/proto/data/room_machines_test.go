@@ -38,19 +38,15 @@ func (c *session) wantCapacity(t *testing.T, exempt, limit int) {
 // reload continues with a state that is restored from a snapshot.
 func (c *session) reload(t *testing.T) {
 	t.Helper()
-	s, err := Restore(c.s.Snapshot(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := restored(t, c.s)
 	s.spaceLimit = c.s.spaceLimit
 	c.s = s
 }
 
 // smallSpace returns a client of data with limits of 100 kB for a space, and 1 MB for all.
 func smallSpace(rules uint64) *session {
-	s := New(1000)
+	s := newWithRules(rules)
 	s.spaceLimit = 100_000
-	s.Apply(update.AppendRules(nil, rules))
 	s.Apply(update.AppendLimit(nil, 1_000_000))
 	return enter(s, 1)
 }

@@ -14,9 +14,8 @@ import (
 
 // filled returns a state in which the space "web" has no room for another entry.
 func filled(rules uint64, limit, room int) (*State, *session) {
-	s := New(1000)
+	s := newWithRules(rules)
 	s.spaceLimit = room
-	s.Apply(update.AppendRules(nil, rules))
 	s.Apply(update.AppendLimit(nil, uint64(limit)))
 	c := enter(s, 1)
 	c.Space = "web"
@@ -92,11 +91,8 @@ func TestReserveIsBounded(t *testing.T) {
 			t.Errorf("RESERVE: %+v: %d locks in %d bytes: %s", x, n, s.Bytes()-before, why)
 		}
 		s.Apply(update.AppendLimit(nil, uint64(x.lowered)))
-		s, err := Restore(s.Snapshot(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		s.spaceLimit, c.s = x.room, s
+		c.reload(t)
+		s = c.s
 		if more, _ := lockAll(c); more > 0 {
 			t.Errorf("RESERVE: %+v: %d more locks after a restore", x, more)
 		}

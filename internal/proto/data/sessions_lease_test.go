@@ -33,11 +33,7 @@ func TestLease(t *testing.T) {
 		if got := s.SessionLease(); got != step.want {
 			t.Errorf("update %d: %+v, want %+v", i+1, got, step.want)
 		}
-		again, err := Restore(s.Snapshot(), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := again.SessionLease(); got != step.want {
+		if got := restored(t, s).SessionLease(); got != step.want {
 			t.Errorf("update %d: the snapshot has %+v, want %+v", i+1, got, step.want)
 		}
 	}

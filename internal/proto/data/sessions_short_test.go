@@ -17,10 +17,7 @@ const (
 // checkedCopy returns the state of a snapshot, and checks both states.
 func checkedCopy(t *testing.T, s *State) *State {
 	t.Helper()
-	again, err := Restore(s.Snapshot(), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := restored(t, s)
 	for _, state := range []*State{s, again} {
 		if err := state.CheckInvariants(); err != nil {
 			t.Fatal(err)
@@ -70,8 +67,7 @@ func TestAttachShort(t *testing.T) {
 
 // The sessions of a silent owner end in the order of their leases.
 func TestLostShort(t *testing.T) {
-	s := New(1000)
-	s.Apply(update.AppendRules(nil, 4))
+	s := newWithRules(4)
 	for i, lease := range []update.ShortLease{short1, short2, 0, short1} {
 		c := enter(s, uint64(i+1))
 		s.Apply(update.AppendAttachShort(nil, c.Client, update.Owner(7+i/3), lease, 0))

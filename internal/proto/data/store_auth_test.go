@@ -18,8 +18,7 @@ import (
 
 // guardedStore returns a client of new data of rules 3, whose store has a port that demands credentials.
 func guardedStore(limit uint64) *session {
-	s := New(1000)
-	s.Apply(update.AppendRules(nil, 3))
+	s := newWithRules(3)
 	s.Apply(update.AppendLimit(nil, limit))
 	s.Apply(update.Port{Name: "a", URL: "https://a", Guarded: true}.Append(nil))
 	return enterStore(s, 1)

@@ -22,6 +22,13 @@ func begun(epoch update.Epoch, rules uint64) *State {
 	return s
 }
 
+// newWithRules returns new data whose only update sets the rules.
+func newWithRules(rules uint64) *State {
+	s := New(1000)
+	s.Apply(update.AppendRules(nil, rules))
+	return s
+}
+
 func restored(t *testing.T, s *State) *State {
 	t.Helper()
 	c, err := Restore(s.Snapshot(), nil)

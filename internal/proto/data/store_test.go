@@ -24,8 +24,7 @@ func enterStore(s *State, id uint64) *session {
 
 // withStore returns a client of new data with a store.
 func withStore(limit uint64) *session {
-	s := New(1000)
-	s.Apply(update.AppendRules(nil, 2))
+	s := newWithRules(2)
 	s.Apply(update.AppendLimit(nil, limit))
 	s.Apply(update.Port{Name: "a", URL: "http://a"}.Append(nil))
 	return enterStore(s, 1)
