@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package testtext writes a text in the forms in which editors and shells save it.
+// Package testtext writes a text in the forms in which editors and shells save it, and collects the output of a test.
 package testtext
 
 import (
