@@ -5,8 +5,6 @@ package admin
 import (
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -66,8 +64,7 @@ func TestData(t *testing.T) {
 		{"PUT", "/v1/kv/main/limits/eu?raw=true", strings.Repeat("x", maxValueBytes), 200, "put main/limits/eu " + strings.Repeat("x", maxValueBytes)},
 		{"PUT", "/v1/kv/main/limits/eu", strings.Repeat("x", maxValueBytes+1), 413, ""},
 	} {
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, fromSocket(httptest.NewRequest(row.method, "http://evensong"+row.path, strings.NewReader(row.body))))
+		w := ask(h, row.method, row.path, row.body)
 		if asked := strings.Join(f.asked(), "; "); w.Code != row.want || asked != row.asked {
 			t.Errorf("%s %s: %d %s, asked %.80q; want %d, %.80q", row.method, row.path, w.Code, w.Body, asked, row.want, row.asked)
 		}
@@ -86,8 +83,7 @@ func TestData(t *testing.T) {
 	for outcome, want := range map[string]int{"not found": 404, "conflict": 409, "wrong kind": 409, "frozen": 409, "full": 507, "busy": 503, "no majority": 503, "unknown": 504,
 		"invalid": 400, "too large": 413, "refused": 403, "something new": 500} {
 		f.data = datajson.Answer{Outcome: outcome, Text: "why"}
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "http://evensong/v1/kv/main/limits/eu", nil)))
+		w := ask(h, "GET", "/v1/kv/main/limits/eu", "")
 		if w.Code != want || !strings.Contains(w.Body.String(), `"error":"why"`) {
 			t.Errorf("%s: %d %s, want %d", outcome, w.Code, w.Body, want)
 		}
@@ -96,21 +92,13 @@ func TestData(t *testing.T) {
 
 // TestRightsOfTokens: an operator's token opens no data, and a token for data operates nothing.
 func TestRightsOfTokens(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "tokens")
 	token := func(name string) string { return name + strings.Repeat("x", minToken) }
 	text := token("plain") + "\n"
 	for _, line := range []string{"alice", "web read=main,shop-* change=shop-*", "reader read=*", "both operate read=main"} {
 		name, rights, _ := strings.Cut(line, " ")
 		text += name + " " + token(name) + " " + rights + " # of " + name + "\n"
 	}
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	tokens, err := ReadTokens(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	h := NewServer(Config{Tokens: tokens}, &fake{data: datajson.Answer{Outcome: "done"}}).handler()
+	h := NewServer(Config{Tokens: tokensOf(t, text)}, &fake{data: datajson.Answer{Outcome: "done"}}).handler()
 	for _, row := range []struct{ name, may string }{
 		{"plain", "status"}, {"alice", "status"}, {"web", "read main, read shop-a, change shop-a, transact in shop-a"}, {"reader", "read main, read shop-a"}, {"both", "status, read main"},
 	} {
@@ -134,13 +122,11 @@ func TestRightsOfTokens(t *testing.T) {
 			t.Errorf("%s may %s; want %s", row.name, got, row.may)
 		}
 	}
-	if first, err := FirstToken(path); err != nil || first != token("plain") {
+	if first, err := FirstToken(tokenFile(t, text)); err != nil || first != token("plain") {
 		t.Errorf("first token %q %v", first, err)
 	}
 	for _, rights := range []string{"raed=main", "read", "read=", "read=a,,b", "change=[", "operate=x", "operate x"} {
-		if err := os.WriteFile(path, []byte("web "+token("web")+" "+rights), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		path := tokenFile(t, "web "+token("web")+" "+rights)
 		if _, err := ReadTokens(path); err == nil || !strings.Contains(err.Error(), ":1: expected a token") {
 			t.Errorf("%s: %v", rights, err)
 		}
@@ -158,8 +144,7 @@ func TestDataAdvice(t *testing.T) {
 		{"GET", "/v1/kv/shop/a%20b", 409, "GET /v1/kv/shop?prefix=a+b"},
 		{"PUT", "/v1/kv/shop/m/k?ttl=1d", 400, "24h"},
 	} {
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, fromSocket(httptest.NewRequest(row.method, "http://evensong"+row.path, nil)))
+		w := ask(h, row.method, row.path, "")
 		if w.Code != row.status || !strings.Contains(w.Body.String(), row.want) {
 			t.Errorf("%s %s: %d %s", row.method, row.path, w.Code, w.Body)
 		}

@@ -3,12 +3,10 @@
 package admin
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"sync"
 	"testing"
@@ -17,6 +15,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testtext"
 )
 
 // fake is a daemon that records its requests.
@@ -108,28 +107,9 @@ type rig struct {
 	t      *testing.T
 	daemon *fake
 	server *Server
-	log    *safeBuffer
+	log    *testtext.Buffer
 	socket string
 	tcp    string // empty: none
-}
-
-type safeBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *safeBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *safeBuffer) take() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	text := s.b.String()
-	s.b.Reset()
-	return text
 }
 
 const testToken = "0123456789abcdef0123"
@@ -137,17 +117,10 @@ const testToken = "0123456789abcdef0123"
 // newRig starts a server on a socket, and with tokens also on TCP.
 func newRig(t *testing.T, dangerous, tokens bool) *rig {
 	t.Helper()
-	r := &rig{t: t, daemon: &fake{status: api.Status{Name: "a", Ready: true}}, log: &safeBuffer{}}
+	r := &rig{t: t, daemon: &fake{status: api.Status{Name: "a", Ready: true}}, log: &testtext.Buffer{}}
 	cfg := Config{Dangerous: dangerous, Logger: slog.New(slog.NewTextHandler(r.log, nil))}
 	if tokens {
-		path := filepath.Join(t.TempDir(), "tokens")
-		if err := os.WriteFile(path, []byte("# operators\nalice "+testToken+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		var err error
-		if cfg.Tokens, err = ReadTokens(path); err != nil {
-			t.Fatal(err)
-		}
+		cfg.Tokens = tokensOf(t, "# operators\nalice "+testToken+"\n")
 	}
 	r.server = NewServer(cfg, r.daemon)
 	t.Cleanup(r.server.Close)

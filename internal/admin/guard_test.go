@@ -20,6 +20,7 @@ import (
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 // Wrappers of a program's middleware.
@@ -37,7 +38,7 @@ type program struct {
 	*testing.T
 	layer  string
 	daemon fake
-	log    safeBuffer
+	log    testtext.Buffer
 	server *Server
 	client http.Client
 }
@@ -219,7 +220,7 @@ func TestMountedStalledUploads(t *testing.T) {
 		p.want(status, "PUT", keyPath, "", strings.NewReader("1"))
 		p.want(200, "GET", keyPath, "", nil)
 		p.want(200, "GET", "/v1/all/status", "", nil)
-		log := p.log.take()
+		log := p.log.Take()
 		if strings.Count(log, "middleware hides") != warnings {
 			p.Errorf("MOUNT: want %d warnings in %s", warnings, log)
 		}

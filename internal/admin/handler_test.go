@@ -68,7 +68,7 @@ func TestDangerousCommands(t *testing.T) {
 			}
 			for _, k := range commands {
 				err := k.call(t.Context(), c)
-				did, log := r.daemon.asked(), r.log.take()
+				did, log := r.daemon.asked(), r.log.Take()
 				refused := !dangerous && (k.danger == everywhere || k.danger == overTCP && token != "")
 				e, _ := errors.AsType[*api.Error](err)
 				isRefusal := e != nil && e.Refused() && e.Code == api.CodeRefused
@@ -111,7 +111,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("token %q terminated the daemon: %v", token, err)
 		}
 	}
-	if log := r.log.take(); !strings.Contains(log, "admin request refused") || strings.Contains(log, testToken) {
+	if log := r.log.Take(); !strings.Contains(log, "admin request refused") || strings.Contains(log, testToken) {
 		t.Errorf("log of strangers: %q", log)
 	}
 	if _, err := r.client(testToken).Status(t.Context()); err != nil {
@@ -226,8 +226,7 @@ func TestRequests(t *testing.T) {
 		{"POST", "/v1/set", `{"log_level": "` + strings.Repeat("x", maxRequestBytes) + `"}`, 413, api.CodeTooLarge},
 		{"GET", "/debug/pprof/profile?seconds=301", "", 400, api.CodeInvalid},
 	} {
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, fromSocket(httptest.NewRequest(row.method, "http://evensong"+row.path, strings.NewReader(row.body))))
+		w := ask(h, row.method, row.path, row.body)
 		body := w.Body.String()
 		if w.Code != row.want || !strings.Contains(body, row.code) || row.code != "" && !strings.Contains(body, `"error":"`) {
 			t.Errorf("%s %s %.40s: %d %s; want %d %s", row.method, row.path, row.body, w.Code, body, row.want, row.code)
@@ -243,12 +242,18 @@ func TestRequests(t *testing.T) {
 		{errors.New("odd"), 500, api.CodeFailed}, {&api.Error{Code: api.CodeNotFound, Text: "there is no group"}, 404, api.CodeNotFound},
 	} {
 		f.err = row.err
-		w := httptest.NewRecorder()
-		h.ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "/v1/status", nil)))
+		w := ask(h, "GET", "/v1/status", "")
 		if w.Code != row.want || !strings.Contains(w.Body.String(), row.code) {
 			t.Errorf("%v: %d %s; want %d %s", row.err, w.Code, w.Body, row.want, row.code)
 		}
 	}
+}
+
+// ask sends a request of the daemon's user to a handler, and returns the answer.
+func ask(h http.Handler, method, path, body string) *httptest.ResponseRecorder {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, fromSocket(httptest.NewRequest(method, "http://evensong"+path, strings.NewReader(body))))
+	return w
 }
 
 // fromSocket has r come from the daemon's user.

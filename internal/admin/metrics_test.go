@@ -5,7 +5,6 @@ package admin
 import (
 	"context"
 	"flag"
-	"net/http/httptest"
 	"os"
 	"regexp"
 	"strings"
@@ -20,8 +19,7 @@ import (
 // metricsOf returns the output of /metrics.
 func metricsOf(t *testing.T, f *fake) string {
 	t.Helper()
-	w := httptest.NewRecorder()
-	NewServer(Config{}, f).handler().ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "/metrics", nil)))
+	w := ask(NewServer(Config{}, f).handler(), "GET", "/metrics", "")
 	if w.Code != 200 {
 		t.Fatalf("/metrics: %d %s", w.Code, w.Body)
 	}
@@ -89,8 +87,7 @@ func TestMetrics(t *testing.T) {
 		t.Error("a damaged daemon that knows no voters does not report the damage")
 	}
 	f.err = context.DeadlineExceeded
-	w := httptest.NewRecorder()
-	NewServer(Config{}, f).handler().ServeHTTP(w, fromSocket(httptest.NewRequest("GET", "/metrics", nil)))
+	w := ask(NewServer(Config{}, f).handler(), "GET", "/metrics", "")
 	if w.Code != 500 {
 		t.Errorf("a daemon that does not answer: %d %s; want no old values", w.Code, w.Body)
 	}
@@ -101,10 +98,7 @@ var update = flag.Bool("update", false, "write the table of docs/metrics.md anew
 // TestMetricsPage: the manual has the table of all metrics from the code, and names no other metric.
 func TestMetricsPage(t *testing.T) {
 	const path, head = "../../docs/metrics.md", "\n| metric | meaning |\n| --- | --- |\n"
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := readShipped(t, path)
 	before, behind, _ := strings.Cut(string(b), head)
 	_, behind, found := strings.Cut("\n"+behind, "\n\n")
 	if !found {

@@ -18,10 +18,7 @@ import (
 )
 
 func getProfile(path string) *httptest.ResponseRecorder {
-	w := httptest.NewRecorder()
-	r := fromSocket(httptest.NewRequest("GET", "/debug/pprof/"+path, nil))
-	NewServer(Config{}, &fake{}).handler().ServeHTTP(w, r)
-	return w
+	return ask(NewServer(Config{}, &fake{}).handler(), "GET", "/debug/pprof/"+path, "")
 }
 
 func TestProfiles(t *testing.T) {

@@ -9,8 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -52,11 +50,7 @@ func testPausedClients(t *testing.T, request string, reserves bool) {
 	const memory = 192 << 20
 	b := budget.New(memory)
 	events := history.Open("a", "", slog.New(slog.DiscardHandler))
-	s := NewServer(Config{Budget: b, Events: events, Tokens: writerTokens(t)}, &largeValues{})
-	l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
-	if err := s.Serve(l); err != nil {
-		t.Fatal(err)
-	}
+	s, l := serveOnPipes(t, Config{Budget: b, Events: events}, &largeValues{})
 	defer s.Close()
 	var paused []net.Conn
 	for range maxConns {
@@ -87,11 +81,7 @@ func TestLargestValueIsReserved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := budget.New(192 << 20)
 		daemon := &fake{data: datajson.Answer{Outcome: datajson.Done, Bytes: make([]byte, data.MaxLargeValue)}}
-		s := NewServer(Config{Budget: b, Tokens: writerTokens(t)}, daemon)
-		l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
-		if err := s.Serve(l); err != nil {
-			t.Fatal(err)
-		}
+		s, l := serveOnPipes(t, Config{Budget: b}, daemon)
 		defer s.Close()
 		c := l.dial()
 		defer c.Close()
@@ -106,17 +96,14 @@ func TestLargestValueIsReserved(t *testing.T) {
 	})
 }
 
-// writerTokens returns testToken with all rights. A pipe has no user, so its client needs a token.
-func writerTokens(t *testing.T) *Tokens {
-	path := filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(path, []byte("alice "+testToken+" operate read=* change=*\n"), 0o600); err != nil {
+// serveOnPipes starts a server in virtual time. A pipe has no user, so testToken has all rights.
+func serveOnPipes(t *testing.T, cfg Config, daemon Daemon) (*Server, *pipeListener) {
+	cfg.Tokens = tokensOf(t, "alice "+testToken+" operate read=* change=*\n")
+	s, l := NewServer(cfg, daemon), &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+	if err := s.Serve(l); err != nil {
 		t.Fatal(err)
 	}
-	tokens, err := ReadTokens(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return tokens
+	return s, l
 }
 
 // postAddition changes data on a connection of its own.
@@ -195,11 +182,7 @@ func (*slowWrites) Data(ctx context.Context, r datajson.Request) (datajson.Answe
 // The server waits for a large write as long as the daemon does.
 func TestLargeWriteGetsItsTravelTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := NewServer(Config{Budget: budget.New(512 << 20), Tokens: writerTokens(t)}, &slowWrites{})
-		l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
-		if err := s.Serve(l); err != nil {
-			t.Fatal(err)
-		}
+		s, l := serveOnPipes(t, Config{Budget: budget.New(512 << 20)}, &slowWrites{})
 		defer s.Close()
 		c := l.dial()
 		defer c.Close()

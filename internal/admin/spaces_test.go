@@ -6,8 +6,6 @@ import (
 	"context"
 	"fmt"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -43,15 +41,8 @@ func TestSpaces(t *testing.T) {
 		{"read=*", "?limit=0", `{"code":"invalid"`},
 		{"read=*", "?prefix=s", `{"code":"invalid"`},
 	} {
-		path, token := filepath.Join(t.TempDir(), "tokens"), strings.Repeat("x", minToken)
-		if err := os.WriteFile(path, []byte("web "+token+" "+row.rights), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		tokens, err := ReadTokens(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		h := NewServer(Config{Tokens: tokens}, &manySpaces{}).handler()
+		token := strings.Repeat("x", minToken)
+		h := NewServer(Config{Tokens: tokensOf(t, "web "+token+" "+row.rights)}, &manySpaces{}).handler()
 		for token, want := range map[string]string{token: row.want, "wrong": `{"code":"auth"`} {
 			r, w := httptest.NewRequest("GET", "http://evensong/v1/spaces"+row.query, nil), httptest.NewRecorder()
 			r.Header.Set("Authorization", "Bearer "+token)

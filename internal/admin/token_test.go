@@ -19,6 +19,16 @@ func tokenFile(t *testing.T, text string) string {
 	return path
 }
 
+// tokensOf returns the tokens of a file with this text.
+func tokensOf(t *testing.T, text string) *Tokens {
+	t.Helper()
+	tokens, err := ReadTokens(tokenFile(t, text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return tokens
+}
+
 // TestMisplacedWords: rights and names never become a token, and no error repeats a token.
 func TestMisplacedWords(t *testing.T) {
 	const other = "Zm9vYmFy-Zm9vYmFy_Zm9v"

@@ -4,8 +4,6 @@ package admin
 
 import (
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -19,23 +17,19 @@ func TestSavedTokenFiles(t *testing.T) {
 	rows := []row{
 		{file: "# K\xf6ln\n" + token},
 		{file: testtext.Forms("# tokens\n")["UTF-16LE with mark"] + token + "\n"},
-		{file: "; a note\n" + token, refusal: "f:1: comments begin with #"},
-		{file: "// tokens\n" + token, refusal: "f:1: comments begin with #"},
-		{file: "/*\n" + token + "\n*/", refusal: "f:1: comments begin with #"},
-		{file: token + " -- for Ann", refusal: "f:1: comments begin with #"},
+		{file: "; a note\n" + token, refusal: "tokens:1: comments begin with #"},
+		{file: "// tokens\n" + token, refusal: "tokens:1: comments begin with #"},
+		{file: "/*\n" + token + "\n*/", refusal: "tokens:1: comments begin with #"},
+		{file: token + " -- for Ann", refusal: "tokens:1: comments begin with #"},
 		{file: "# tokens\n" + testtext.Forms(token + "\n")["UTF-16LE without mark"], refusal: "UTF-16"},
-		{file: "ann;bob " + token, warning: "f:1: comments begin with #"},
+		{file: "ann;bob " + token, warning: "tokens:1: comments begin with #"},
 		{file: "j\xfcrgen " + token, warning: "Latin-1"},
 	}
 	for _, form := range testtext.Forms(token + "\n") {
 		rows = append(rows, row{file: form})
 	}
-	path := filepath.Join(t.TempDir(), "f")
 	for _, c := range rows {
-		err := os.WriteFile(path, []byte(c.file), 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
+		path := tokenFile(t, c.file)
 		tokens, ofDaemon := ReadTokens(path)
 		first, ofClient := FirstToken(path)
 		if c.refusal != "" {
@@ -61,11 +55,8 @@ func TestSavedTokenFiles(t *testing.T) {
 // A token that its author has commented out in another syntax must not stay valid.
 func TestCommentedToken(t *testing.T) {
 	const token = "0123456789abcdef0123"
-	path := filepath.Join(t.TempDir(), "f")
 	for _, line := range []string{"; " + token, "//ann " + token, "//" + token, "-- " + token, "ann ;" + token} {
-		if err := os.WriteFile(path, []byte("bob x"+token+"\n"+line), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		path := tokenFile(t, "bob x"+token+"\n"+line)
 		if _, err := ReadTokens(path); !errors.Is(err, ErrCommentedToken) || strings.Contains(err.Error(), token) {
 			t.Errorf("%q: %v", line, err)
 		}
