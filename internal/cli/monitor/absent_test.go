@@ -22,10 +22,7 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 		Packets: api.Packets{Ignored: map[string]uint64{"sealed": 40, "key": 2, "token": 1}},
 		Others:  []api.Member{{Name: "e", KeptOut: true, Differs: []string{"only the other daemon lists e"}}},
 	}
-	var b strings.Builder
-	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {
-		t.Fatal(err)
-	}
+	text := statusOf(t, &Report{Status: s})
 	for _, want := range []string{
 		"  missing        c d; start them",
 		"                 42 datagrams ignored: only one side has a ClusterKeyFile, or the keys differ; the log names the sender",
@@ -34,8 +31,8 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 		"  differs        daemon b uses a different configuration file: address of c differs; compare the files with \"evensong config diff\", and reload",
 		"  differs        daemon e uses a different configuration file: only the other daemon lists e",
 	} {
-		if !strings.Contains(b.String(), want) {
-			t.Errorf("no %q in\n%s", want, b.String())
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
 	if got, want := remark(s, time.Time{}, listAll), "missing c d; a: its configured address is not an address of its machine; b: different configuration file; e: excluded; e: different configuration file"; got != want {
@@ -86,17 +83,7 @@ func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 		if got := remark(s, time.Time{}, listAll); got != x.remark {
 			t.Errorf("remark %q, want %q", got, x.remark)
 		}
-		var out strings.Builder
-		if err := writeStatus(&out, 1000, &Report{Status: s}); err != nil {
-			t.Fatal(err)
-		}
-		var row string
-		for line := range strings.Lines(out.String()) {
-			if rest, ok := strings.CutPrefix(strings.TrimSpace(line), "group address"); ok {
-				row = strings.TrimSpace(rest)
-			}
-		}
-		if row != x.text {
+		if row := rowOf(statusOf(t, &Report{Status: s}), "group address"); row != x.text {
 			t.Errorf("row %q, want %q", row, x.text)
 		}
 	}
@@ -134,13 +121,10 @@ func TestFailedNamesAll(t *testing.T) {
 func TestStatusNamesCutLinks(t *testing.T) {
 	s := &api.Status{Name: "a", Missing: []api.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
 		Lossy: []string{"c"}, CutLinks: []evs.Link{{From: "a", To: "b"}}}
-	var b strings.Builder
-	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {
-		t.Fatal(err)
-	}
+	text := statusOf(t, &Report{Status: s})
 	for _, want := range []string{"not pass from a to b", "b c; running, but", "c. A daemon that loses packets"} {
-		if !strings.Contains(b.String(), want) || strings.Contains(b.String(), "start them") {
-			t.Errorf("want %q, and no start, in\n%s", want, b.String())
+		if !strings.Contains(text, want) || strings.Contains(text, "start them") {
+			t.Errorf("want %q, and no start, in\n%s", want, text)
 		}
 	}
 }

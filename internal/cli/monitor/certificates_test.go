@@ -13,13 +13,10 @@ import (
 
 func TestStatusNamesRefusedFiles(t *testing.T) {
 	s := &api.Status{RefusedFiles: []api.RefusedFiles{{Setting: "AdminCertificate", Reason: "no key"}}}
-	var long, short strings.Builder
+	var short strings.Builder
 	r := &Report{Status: s, when: time.Now()}
-	if err := writeStatus(&long, 1000, r); err != nil {
-		t.Fatal(err)
-	}
 	writeTroubles(func(_, format string, a ...any) { fmt.Fprintf(&short, format, a...) }, r)
-	for _, got := range []string{long.String(), short.String()} {
+	for _, got := range []string{statusOf(t, r), short.String()} {
 		if strings.Count(got, "the files for AdminCertificate differ from the certificate in use: no key") != 1 {
 			t.Errorf("the status is:\n%s", got)
 		}

@@ -18,22 +18,18 @@ func TestStatusFeatures(t *testing.T) {
 		{Name: "two", Text: "does that", Lacking: []string{"b", "c"}},
 		{Name: "feature-9", Lacking: []string{"b"}},
 	}}
-	var b strings.Builder
-	if err := writeStatus(&b, 1000, &Report{Status: s}); err != nil {
-		t.Fatal(err)
-	}
+	text := statusOf(t, &Report{Status: s})
 	if want := `  features       one
   older release  b c: upgrade these daemons. Until then, the cluster does not use
                    two: does that
                    feature-9 (not supported by b)
-`; !strings.Contains(b.String(), want) {
-		t.Errorf("want\n%sin\n%s", want, b.String())
+`; !strings.Contains(text, want) {
+		t.Errorf("want\n%sin\n%s", want, text)
 	}
 	if got, want := remark(s, time.Time{}, listAll), "older release on b c"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
-	b.Reset()
-	if err := writeStatus(&b, 1000, &Report{Status: &api.Status{}}); err != nil || strings.Contains(b.String(), "features") {
-		t.Errorf("before the first membership: %v\n%s", err, b.String())
+	if text := statusOf(t, &Report{Status: &api.Status{}}); strings.Contains(text, "features") {
+		t.Errorf("before the first membership:\n%s", text)
 	}
 }

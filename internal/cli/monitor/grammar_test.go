@@ -17,15 +17,12 @@ func TestOneOfEach(t *testing.T) {
 	s := api.Status{Slow: api.Slow{Daemon: "b", Sessions: make([]api.Session, 1)}, Partition: &api.PartitionState{}, Draining: &api.DrainState{}, TLS: &api.TLSState{Expires: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)}}
 	r := &Report{Status: &s, Delta: &Delta{}, when: s.TLS.Expires.Add(-25 * time.Hour)}
 	ones(reflect.ValueOf(r).Elem())
-	var b strings.Builder
-	if err := writeStatus(&b, 1000, r); err != nil {
-		t.Fatal(err)
+	text := statusOf(t, r)
+	if !strings.Contains(text, "1 daemon in 1 segment,") {
+		t.Errorf("no number of daemons in\n%s", text)
 	}
-	if !strings.Contains(b.String(), "1 daemon in 1 segment,") {
-		t.Errorf("no number of daemons in\n%s", b.String())
-	}
-	for _, bad := range regexp.MustCompile(`\b1 [a-z]+s\b`).FindAllString(b.String(), -1) {
-		t.Errorf("%q in\n%s", bad, b.String())
+	for _, bad := range regexp.MustCompile(`\b1 [a-z]+s\b`).FindAllString(text, -1) {
+		t.Errorf("%q in\n%s", bad, text)
 	}
 }
 

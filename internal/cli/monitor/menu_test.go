@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testtext"
 )
 
 // TestMenu runs scripts of the menu, all lines at once as a pipe brings them, on two real daemons. want are patterns of
@@ -39,7 +40,7 @@ func TestMenu(t *testing.T) {
 		{"terminate nobody", "8\n\nq\n", []string{"Nothing is terminated"}},
 		{"terminate", "8\nb\n\nq\n", []string{"b: the daemon is stopping immediately, without a graceful shutdown\n$"}},
 	} {
-		var out lines
+		var out testtext.Buffer
 		if err := Menu(t.Context(), r.reach(), MenuOptions{}, strings.NewReader(row.script), &out); err != nil {
 			t.Errorf("%s: %v", row.name, err)
 		}
@@ -67,7 +68,7 @@ func TestMenu(t *testing.T) {
 
 // TestMenuOfNobody: where no daemon answers, nothing is offered.
 func TestMenuOfNobody(t *testing.T) {
-	var out lines
+	var out testtext.Buffer
 	if err := Menu(t.Context(), Reach{Dir: t.TempDir()}, MenuOptions{}, strings.NewReader("8\n\nq\n"), &out); err != nil {
 		t.Error(err)
 	}

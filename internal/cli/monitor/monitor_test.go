@@ -17,7 +17,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -31,6 +30,7 @@ import (
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -43,32 +43,8 @@ type ring struct {
 	names []string
 	hosts map[string]*setup.Daemon
 	conf  config.Config
-	log   *lines
+	log   *testtext.Buffer
 	apart bool // each daemon has a runtime directory of its own, dir/NAME, as if it were on another host
-}
-
-// lines keeps a log.
-type lines struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lines) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-func (l *lines) reset() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.b.Reset()
 }
 
 // newRing starts daemons and waits until they are together.
@@ -81,7 +57,7 @@ func startRing(t *testing.T, r *ring, dangerous bool) *ring {
 	t.Helper()
 	// Paths of sockets are short.
 	dir := testcluster.ShortDir(t)
-	r.t, r.dir, r.hosts, r.log = t, dir, map[string]*setup.Daemon{}, &lines{}
+	r.t, r.dir, r.hosts, r.log = t, dir, map[string]*setup.Daemon{}, &testtext.Buffer{}
 	t.Cleanup(r.stop)
 	r.start(dangerous)
 	r.wait("together", func() bool { return r.views() == strings.Repeat(fmt.Sprint(r.names), len(r.names)) })
@@ -103,13 +79,12 @@ func (r *ring) ready() bool {
 }
 
 func (r *ring) start(dangerous bool) {
-	c := config.Config{Cluster: "monitor " + r.dir, Ranked: true, Ring: config.Ring{Accelerated: true}, DangerousMonitor: dangerous}
-	c.Timers.Lookup = 200 * time.Millisecond
-	for i, name := range r.names {
-		addr := testport.Addr(r.t)
-		c.Daemons = append(c.Daemons, config.Daemon{Name: name, Addr: addr, Segment: i})
-		c.Segments = append(c.Segments, config.Segment{Addr: addr, Kind: config.Unicast, Daemons: []int{i}})
+	var ports []uint16
+	for range r.names {
+		ports = append(ports, testport.Addr(r.t).Port())
 	}
+	c := setup.Loopback("monitor "+r.dir, ports, func(i int) string { return r.names[i] })
+	c.DangerousMonitor, c.Timers.Lookup = dangerous, 200*time.Millisecond
 	c.Local.UnixSockets, c.Local.Listen, c.Local.RuntimeDir = []string{}, []string{"127.0.0.1:0"}, r.dir
 	r.conf = c
 	for i := range r.names {
@@ -201,6 +176,22 @@ func code(err error) int {
 		return 1
 	}
 	return 0
+}
+
+// statusOf returns the full status of a report, without wrapped lines.
+func statusOf(t *testing.T, r *Report) string {
+	t.Helper()
+	return run(t, func(w io.Writer) error { return writeStatus(w, 1000, r) })
+}
+
+// rowOf returns the text of the last row with this key in a status. It is empty if there is no such row.
+func rowOf(status, key string) (text string) {
+	for line := range strings.Lines(status) {
+		if rest, ok := strings.CutPrefix(strings.TrimSpace(line)+" ", key+" "); ok {
+			text = strings.TrimSpace(rest)
+		}
+	}
+	return text
 }
 
 // oneLine undoes the wrapping of lines.
@@ -433,7 +424,7 @@ func TestRefused(t *testing.T) {
 		"set":       func(w io.Writer) error { return Set(ctx, r.reach(), Output{}, api.Settings{Window: &n}, w) },
 		"close":     func(w io.Writer) error { return CloseSession(ctx, r.reach(), Output{}, 1, w) },
 	} {
-		r.log.reset()
+		r.log.Take()
 		err := f(io.Discard)
 		if code(err) != cli.ExitRefused || !strings.Contains(err.Error(), "DangerousMonitor = true") {
 			t.Errorf("%s: %v, want exit status 5 and what to do", name, err)

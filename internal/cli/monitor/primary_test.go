@@ -3,7 +3,6 @@
 package monitor
 
 import (
-	"strings"
 	"testing"
 
 	"evensong/internal/admin/api"
@@ -18,19 +17,9 @@ func TestStatusPrimary(t *testing.T) {
 		{"unclaimed", "", ""},
 		{"", "", ""},
 	} {
-		primary, want := x.primary, x.want
-		var b strings.Builder
-		if err := writeStatus(&b, 1000, &Report{Status: &api.Status{Primary: primary, PrimaryReason: x.reason}}); err != nil {
-			t.Fatal(err)
-		}
-		got := ""
-		for line := range strings.Lines(b.String()) {
-			if f := strings.Fields(line); len(f) > 0 && f[0] == "primary" {
-				got = strings.Join(f[1:], " ")
-			}
-		}
-		if got != want {
-			t.Errorf("%q: got %q, want %q", primary, got, want)
+		s := &api.Status{Primary: x.primary, PrimaryReason: x.reason}
+		if got := rowOf(statusOf(t, &Report{Status: s}), "primary"); got != x.want {
+			t.Errorf("%q: got %q, want %q", x.primary, got, x.want)
 		}
 	}
 }

@@ -4,26 +4,21 @@ package monitor
 
 import (
 	"bytes"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/x509"
-	"crypto/x509/pkix"
-	"encoding/pem"
+	"fmt"
 	"io"
 	"log/slog"
-	"math/big"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
+	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testtext"
 )
 
 // TestTCP connects to a real daemon over TCP, without and with TLS: with its token, with another one, and without.
@@ -37,8 +32,8 @@ func TestTCP(t *testing.T) {
 		return path
 	}
 	token, other := write("token", "carol 0123456789abcdef0123\n"), write("other", "0123456789abcdef0124\n")
-	cert, key := certificate(t)
-	certFile, keyFile := write("cert.pem", cert), write("key.pem", key)
+	ca := testcert.New(t)
+	certFile, keyFile := ca.Sign(func(c *x509.Certificate) { c.DNSNames = nil }).Files(t, dir, "admin")
 	for _, secure := range []bool{false, true} {
 		c := config.Config{Cluster: t.Name()}
 		c.Daemons = []config.Daemon{{Name: "solo", Addr: netip.MustParseAddrPort("127.0.0.1:0")}}
@@ -48,11 +43,11 @@ func TestTCP(t *testing.T) {
 		if secure {
 			c.Admin.CertFile, c.Admin.KeyFile = certFile, keyFile
 		}
-		log := &lines{}
+		log := &testtext.Buffer{}
 		h := testdaemon.OnSockets(t).Serve(c, 0, slog.New(slog.NewTextHandler(log, nil)))
 		reach := Reach{Dir: dir, Admin: h.AdminAddrs(), TokenFile: token}
 		if secure {
-			reach.CAFile = certFile
+			reach.CAFile = ca.File(dir)
 		}
 		var b bytes.Buffer
 		if err := Status(t.Context(), reach, Output{}, 0, &b); err != nil || !strings.Contains(b.String(), "daemon solo") {
@@ -82,53 +77,25 @@ func TestTCP(t *testing.T) {
 // checkTLS checks the errors for wrong addresses and certificates.
 func checkTLS(t *testing.T, reach Reach, secure bool) {
 	t.Helper()
+	mistakes := map[string]func(*Reach){"this address does not use TLS": func(r *Reach) { r.TLS = true }}
 	if secure {
-		plain := reach
-		plain.CAFile = ""
-		if err := Status(t.Context(), plain, Output{}, 0, io.Discard); err == nil || !strings.Contains(err.Error(), "uses TLS; add --admin-tls") {
-			t.Errorf("a daemon with TLS, asked without: %v", err)
-		}
-		plain.TLS = true
-		if err := Status(t.Context(), plain, Output{}, 0, io.Discard); err == nil || !strings.Contains(err.Error(), "the authority that signed the daemon's certificate") {
-			t.Errorf("an unknown certificate: %v", err)
-		}
-		elsewhere := reach
-		elsewhere.Admin = []string{strings.Replace(reach.Admin[0], "127.0.0.1", "localhost", 1)}
-		if err := Status(t.Context(), elsewhere, Output{}, 0, io.Discard); err == nil || !strings.Contains(err.Error(), "use a name or an address from the daemon's certificate") {
-			t.Errorf("another name: %v", err)
-		}
-		scheme := reach
-		scheme.Admin = []string{"https://" + reach.Admin[0]}
-		if err := Status(t.Context(), scheme, Output{}, 0, io.Discard); err == nil || !strings.Contains(err.Error(), "use HOST:PORT without a scheme") {
-			t.Errorf("an address with a scheme: %v", err)
-		}
-	} else {
-		secretly := reach
-		secretly.TLS = true
-		if err := Status(t.Context(), secretly, Output{}, 0, io.Discard); err == nil || !strings.Contains(err.Error(), "this address does not use TLS") {
-			t.Errorf("a daemon without TLS, asked with it: %v", err)
+		address := reach.Admin[0]
+		mistakes = map[string]func(*Reach){
+			"uses TLS; add --admin-tls":                          func(r *Reach) { r.CAFile = "" },
+			"the authority that signed the daemon's certificate": func(r *Reach) { r.CAFile, r.TLS = "", true },
+			"use HOST:PORT without a scheme": func(r *Reach) {
+				r.Admin = []string{"https://" + address}
+			},
+			"use a name or an address from the daemon's certificate": func(r *Reach) {
+				r.Admin = []string{strings.Replace(address, "127.0.0.1", "localhost", 1)}
+			},
 		}
 	}
-}
-
-// certificate is one for 127.0.0.1 that signs itself.
-func certificate(t *testing.T) (cert, key string) {
-	t.Helper()
-	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
+	for want, change := range mistakes {
+		wrong := reach
+		change(&wrong)
+		if err := Status(t.Context(), wrong, Output{}, 0, io.Discard); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%+v: %v, want %q", wrong, err, want)
+		}
 	}
-	about := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "evensong test"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(time.Hour),
-		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageDigitalSignature,
-	}
-	der, err := x509.CreateCertificate(rand.Reader, about, about, &k.PublicKey, k)
-	if err != nil {
-		t.Fatal(err)
-	}
-	pkcs, err := x509.MarshalPKCS8PrivateKey(k)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: pkcs}))
 }

@@ -3,7 +3,6 @@
 package monitor
 
 import (
-	"strings"
 	"testing"
 	"time"
 
@@ -40,17 +39,7 @@ func TestStatusTLS(t *testing.T) {
 	} {
 		s := &api.Status{TLS: x.tls, Clients: api.Clients{TLSConnections: 3, TLSHandshakes: 9, TLSFailures: 2}}
 		now := end.Add(-x.left)
-		var b strings.Builder
-		if err := writeStatus(&b, 1000, &Report{Status: s, when: now}); err != nil {
-			t.Fatal(err)
-		}
-		got := ""
-		for line := range strings.Lines(b.String()) {
-			if f := strings.Fields(line); len(f) > 0 && f[0] == "TLS" {
-				got = strings.Join(f[1:], " ")
-			}
-		}
-		if got != x.row {
+		if got := rowOf(statusOf(t, &Report{Status: s, when: now}), "TLS"); got != x.row {
 			t.Errorf("%+v, %v left:\n got  %q\n want %q", x.tls, x.left, got, x.row)
 		}
 		if got := remark(s, now, listAll); got != x.remark {
