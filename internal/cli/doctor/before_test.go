@@ -3,43 +3,23 @@
 package doctor
 
 import (
-	"fmt"
 	"net"
 	"runtime"
 	"testing"
 	"time"
 
 	"evensong/internal/admin/ping"
-	"evensong/internal/server/config"
 	"evensong/internal/server/seal"
 )
 
 // Before daemon a starts, its host measures the paths to the others: b runs, c has a key, and d is stopped.
 func TestBefore(t *testing.T) {
-	listen := func() (*net.UDPConn, int) {
-		c, err := net.ListenUDP("udp4", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { c.Close() })
-		return c, c.LocalAddr().(*net.UDPAddr).Port
-	}
-	var conns [4]*net.UDPConn
-	text := ""
-	for i, name := range []string{"a", "b", "c", "d"} {
-		var port int
-		conns[i], port = listen()
-		text += fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\n", port, name)
-	}
-	c, err := config.Parse("test.conf", []byte(text))
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := newSite(t, "a", "b", "c", "d")
+	conns, c := []*net.UDPConn{s.listenUDP("a"), s.listenUDP("b"), s.listenUDP("c")}, s.config("")
 	if _, err := Before(t.Context(), &c, 0); err == nil {
 		t.Error("the address is taken, and there was no error")
 	}
 	conns[0].Close()
-	conns[3].Close()
 	key, err := seal.NewKey(seal.Draw())
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +29,7 @@ func TestBefore(t *testing.T) {
 		t.Fatal(err)
 	}
 	box := seal.New(keys)
-	for _, there := range conns[1:3] {
+	for _, there := range conns[1:] {
 		go func() {
 			b := make([]byte, 1<<16)
 			for {
