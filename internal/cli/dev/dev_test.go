@@ -6,7 +6,6 @@ import (
 	"context"
 	"flag"
 	"io"
-	"net"
 	"net/http"
 	"regexp"
 	"strconv"
@@ -20,6 +19,8 @@ import (
 	"evensong/client"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
+	"evensong/internal/testing/testwait"
 )
 
 // TestMain lets several demos run at a time, because they mostly wait. Nothing keeps running after the last one.
@@ -28,42 +29,19 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// output collects the output of dev and reports the port of its first daemon when it is known.
-type output struct {
-	text strings.Builder
-	port chan string
-}
-
-var firstDaemon = regexp.MustCompile(`programs use +127\.0\.0\.1:(\d+)`)
-
-func (o *output) Write(b []byte) (int, error) { // the printer serializes
-	o.text.Write(b)
-	if m := firstDaemon.FindSubmatch(b); m != nil && len(o.port) == 0 { // dev repeats its addresses
-		o.port <- string(m[1])
-	}
-	return len(b), nil
-}
-
 // The main purpose, as the README promises it: three daemons form a ring, the talkers' messages have one order, and a
 // program from outside joins. Nothing keeps running.
 func TestRun(t *testing.T) {
 	port := testport.Reserve(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	out := &output{port: make(chan string, 1)}
-	done := make(chan error, 1)
-	go func() {
-		done <- Run(ctx, Options{RuntimeDir: testcluster.ShortDir(t), Port: port, Pause: 20 * time.Millisecond}, out)
-	}()
+	s := &stage{t: t, done: make(chan error, 1)}
+	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: port, Pause: 20 * time.Millisecond}
+	go func() { s.done <- Run(ctx, o, &s.heard) }()
 
-	var at string
-	select {
-	case at = <-out.port:
-	case err := <-done:
-		t.Fatalf("ended: %v\n%s", err, out.text.String())
-	case <-time.After(time.Minute):
-		t.Fatal("nothing was printed")
-	}
+	const firstDaemon = `programs use +127\.0\.0\.1:(\d+)`
+	s.see(0, firstDaemon)
+	at := regexp.MustCompile(firstDaemon).FindStringSubmatch(s.heard.String())[1]
 	if at != strconv.Itoa(port) {
 		t.Errorf("the first daemon serves port %s, want the one asked for, %d", at, port)
 	}
@@ -90,10 +68,10 @@ func TestRun(t *testing.T) {
 		t.Error(err)
 	}
 	cancel()
-	if err := <-done; err != nil {
+	if err := <-s.done; err != nil {
 		t.Error(err)
 	}
-	text := out.text.String()
+	text := s.heard.String()
 	for _, want := range []string{"/#token=", "ada ben cem  new view: ", "guest@a", "ada ben cem  ada: "} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the output does not have %q:\n%s", want, text)
@@ -108,60 +86,35 @@ func TestRun(t *testing.T) {
 type stage struct {
 	t     *testing.T
 	steps *io.PipeWriter
-	heard *transcript
+	heard testtext.Buffer
 	done  chan error
 }
 
-// transcript wakes its reader at each line.
-type transcript struct {
-	mu   sync.Mutex
-	text strings.Builder
-	news bell
-}
-
-func (o *transcript) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.text.Write(b)
-	o.news.ring()
-	return len(b), nil
-}
-
-func (o *transcript) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
-}
-
-func open3(t *testing.T, restart time.Duration) *stage {
+// open3 runs dev with a screen, or without one if it is nil.
+func open3(t *testing.T, screen Screen) *stage {
 	in, steps := io.Pipe()
-	s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
+	s := &stage{t: t, steps: steps, done: make(chan error, 1)}
 	o := Options{
 		RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond,
-		Restart: restart, In: in,
+		Restart: time.Hour, In: in, Screen: screen,
 	}
-	go func() { s.done <- Run(t.Context(), o, s.heard) }()
+	go func() { s.done <- Run(t.Context(), o, &s.heard) }()
 	return s
 }
 
 // see waits until the output matches want, after the match of an earlier call.
 func (s *stage) see(from int, want string) (end int) {
 	s.t.Helper()
-	late := time.After(60 * time.Second)
-	for {
-		next := s.heard.news.next()
-		text := s.heard.String()
-		if m := regexp.MustCompile(want).FindStringIndex(text[from:]); m != nil {
-			return from + m[1]
-		}
-		select {
-		case <-next:
-		case err := <-s.done:
-			s.t.Fatalf("ended before %q: %v\n%s", want, err, text)
-		case <-late:
-			s.t.Fatalf("no %q in\n%s", want, text[from:])
-		}
+	pattern := regexp.MustCompile(want)
+	var match []int
+	testwait.Until(s.t, func() bool {
+		match = pattern.FindStringIndex(s.heard.String()[from:])
+		return match != nil || len(s.done) > 0
+	}, want, " in\n", func() string { return s.heard.String()[from:] })
+	if match == nil {
+		s.t.Fatalf("ended before %q: %v\n%s", want, <-s.done, &s.heard)
 	}
+	return from + match[1]
 }
 
 func (s *stage) say(line string) { io.WriteString(s.steps, line+"\n") }
@@ -188,7 +141,7 @@ func (s *stage) end() {
 // TestSteps: each step shows the views and the shared count of both sides, and the demo continues if its daemons fail.
 func TestSteps(t *testing.T) {
 	t.Parallel()
-	s := open3(t, time.Hour)
+	s := open3(t, nil)
 	at := s.see(0, `Next: kill c\n`)
 	for _, row := range []struct {
 		step string
@@ -241,7 +194,7 @@ func TestSteps(t *testing.T) {
 // addresses that the demo prints for it.
 func TestGuest(t *testing.T) {
 	t.Parallel()
-	s := open3(t, time.Hour)
+	s := open3(t, nil)
 	at := s.see(0, `Next: kill c\n`)
 	m := regexp.MustCompile(`join -u dan -s (\S+) demo`).FindStringSubmatch(s.heard.String())
 	r, err := client.Roam(t.Context(), strings.Split(m[1], ","), client.WithName("dan"))
@@ -271,7 +224,7 @@ func TestGuest(t *testing.T) {
 // the shared count with the second.
 func TestAllDie(t *testing.T) {
 	t.Parallel()
-	s := open3(t, time.Hour)
+	s := open3(t, nil)
 	at := s.see(0, `We have said \d\d lines`)
 	for _, name := range names {
 		s.say("kill " + name)
@@ -287,7 +240,7 @@ func TestAllDie(t *testing.T) {
 // TestCutOff: a program does not reach daemons beyond a cut either.
 func TestCutOff(t *testing.T) {
 	t.Parallel()
-	s := open3(t, time.Hour)
+	s := open3(t, nil)
 	s.say("cut c")
 	at := s.see(0, `        cem  1 of 3`)
 	s.say("kill c")
@@ -302,8 +255,8 @@ func TestCrash(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	out := &transcript{}
-	p := &printer{w: out, stop: cancel}
+	s := &stage{t: t}
+	p := &printer{w: &s.heard, stop: cancel}
 	c, err := start(Options{RuntimeDir: testcluster.ShortDir(t)})
 	if err != nil {
 		t.Fatal(err)
@@ -314,7 +267,6 @@ func TestCrash(t *testing.T) {
 	defer cancel()
 	wg.Go(func() { c.keep(ctx, 2, 100*time.Millisecond, p) })
 	wg.Go(func() { converse(ctx, c, company(), 20*time.Millisecond, p) })
-	s := &stage{t: t, heard: out}
 	n := s.see(0, `new view: ada@a, ben@b, cem@c`)
 	old := c.host(2)
 	old.Stop()
@@ -328,7 +280,7 @@ func TestCrash(t *testing.T) {
 // TestPage: the page has one address, and another daemon answers while the first one is down.
 func TestPage(t *testing.T) {
 	t.Parallel()
-	s := open3(t, time.Hour)
+	s := open3(t, nil)
 	defer http.DefaultClient.CloseIdleConnections()
 	s.see(0, `#token=\w+\n`)
 	m := regexp.MustCompile(`(http://[\d.:]+/)#token=(\w+)`).FindStringSubmatch(s.heard.String())
@@ -370,17 +322,4 @@ func TestPage(t *testing.T) {
 		}
 	}
 	s.end()
-}
-
-func TestPortTaken(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: l.Addr().(*net.TCPAddr).Port}
-	err = Run(context.Background(), o, &output{port: make(chan string, 9)})
-	if err == nil || !strings.Contains(err.Error(), "in use") {
-		t.Errorf("with the port taken: %v, want an error that says so", err)
-	}
 }

@@ -3,14 +3,10 @@
 package dev
 
 import (
-	"io"
 	"strings"
 	"testing"
-	"time"
 
-	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testlong"
-	"evensong/internal/testing/testport"
 )
 
 // columns is a screen of this width.
@@ -27,13 +23,7 @@ func TestLinksInSight(t *testing.T) {
 	t.Parallel()
 	for name, screen := range map[string]Screen{"pipe": nil, "terminal": columns(80), "narrow": columns(60)} {
 		t.Run(name, func(t *testing.T) {
-			in, steps := io.Pipe()
-			s := &stage{t: t, steps: steps, heard: &transcript{}, done: make(chan error, 1)}
-			o := Options{
-				RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond,
-				In: in, Screen: screen,
-			}
-			go func() { s.done <- Run(t.Context(), o, s.heard) }()
+			s := open3(t, screen)
 			at := s.see(0, `Next: kill c(.*\n){50}`)
 			if screen == nil {
 				s.say("kill c")
