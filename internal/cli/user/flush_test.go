@@ -23,7 +23,7 @@ func TestFlush(t *testing.T) {
 	addr := d.ListenAddrs()[0].String()
 	ctx := testwait.Context(t)
 	in, write := io.Pipe()
-	out := newWatchedBuffer()
+	out := new(watchedBuffer)
 	done := make(chan error, 1)
 	go func() { done <- FlushMain(ctx, cli.Options{Address: addr, Name: "alice"}, true, in, out, io.Discard) }()
 	io.WriteString(write, "j chat\n")

@@ -8,11 +8,11 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"time"
 
 	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/proto/flush"
+	"evensong/internal/testing/testwait"
 	"evensong/vsync"
 )
 
@@ -29,8 +29,7 @@ func TestLeavesFlushedGroup(t *testing.T) {
 		},
 	} {
 		for _, scheme := range []string{"", "evensong://"} {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-			defer cancel()
+			ctx := testwait.Context(t)
 			group := name + scheme
 			c, err := vsync.Dial(ctx, address, vsync.WithAutoFlush(), vsync.WithFlushTimeout(0))
 			if err != nil {

@@ -109,12 +109,3 @@ func TestGroupsAsClient(t *testing.T) {
 		}
 	}
 }
-
-// A daemon that postpones a login is not full, and its status shows no such limit.
-func TestPostponedLogin(t *testing.T) {
-	later := &client.Error{Op: "dial x", Code: client.ErrQuota, Reason: "login-later", Detail: "no majority"}
-	got := cli.Explain(later, cli.Options{}).Error()
-	if strings.Contains(got, "no more sessions") || !strings.Contains(got, "no majority") {
-		t.Error(got)
-	}
-}

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testwait"
 )
 
 // alone starts a daemon in a cluster of its own.
@@ -24,8 +25,8 @@ func alone(t *testing.T, name string) (d *daemon.Daemon, address string) {
 	return d, d.ListenAddrs()[0].String()
 }
 
-// meet joins a group and returns when it has another member.
-func meet(ctx context.Context, t *testing.T, address, group string) *client.Conn {
+// meet joins a group and returns when it has so many members.
+func meet(ctx context.Context, t *testing.T, address, group string, members int) *client.Conn {
 	t.Helper()
 	c, err := client.Dial(ctx, address)
 	if err != nil {
@@ -40,7 +41,7 @@ func meet(ctx context.Context, t *testing.T, address, group string) *client.Conn
 		if err != nil {
 			t.Fatal(err)
 		}
-		if v, ok := ev.(*client.View); ok && len(v.Members) == 2 {
+		if v, ok := ev.(*client.View); ok && len(v.Members) == members {
 			return c
 		}
 	}
@@ -49,8 +50,7 @@ func meet(ctx context.Context, t *testing.T, address, group string) *client.Conn
 // TestSubscriptionMoves: a subscription with two addresses survives the loss of its daemon, and reports it beside the
 // output.
 func TestSubscriptionMoves(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testwait.Context(t)
 	a, first := alone(t, "a")
 	_, second := alone(t, "b")
 	var out, notices strings.Builder
@@ -60,9 +60,9 @@ func TestSubscriptionMoves(t *testing.T) {
 			Groups: []string{"chat"}, Format: Raw, Count: 1, Notices: &notices}
 		done <- Subscribe(ctx, s, &out)
 	}()
-	meet(ctx, t, first, "chat")
+	meet(ctx, t, first, "chat", 2)
 	a.Close()
-	c := meet(ctx, t, second, "chat")
+	c := meet(ctx, t, second, "chat", 2)
 	if err := c.Multicast(ctx, client.Agreed, 0, []byte("hello"), "chat"); err != nil {
 		t.Fatal(err)
 	}
@@ -84,31 +84,13 @@ func (n notices) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// member joins a group as its first member.
-func member(ctx context.Context, t *testing.T, address, group string) *client.Conn {
-	t.Helper()
-	c, err := client.Dial(ctx, address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	if err := c.Join(ctx, group); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := c.Next(ctx); err != nil {
-		t.Fatal(err)
-	}
-	return c
-}
-
 // TestPublicationMoves: lines that come after the loss of a daemon are sent at the next one. The command does not claim
 // that all messages were delivered.
 func TestPublicationMoves(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testwait.Context(t)
 	a, first := alone(t, "a")
 	_, second := alone(t, "b")
-	before, after := member(ctx, t, first, "chat"), member(ctx, t, second, "chat")
+	before, after := meet(ctx, t, first, "chat", 1), meet(ctx, t, second, "chat", 1)
 	lines, input := io.Pipe()
 	told, done := make(notices, 10), make(chan error, 1)
 	go func() {
@@ -173,8 +155,7 @@ func TestPublicationInterrupted(t *testing.T) {
 
 // TestConversationMoves: a conversation in a pipe joins its group again at the next daemon, and continues.
 func TestConversationMoves(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testwait.Context(t)
 	a, first := alone(t, "a")
 	_, second := alone(t, "b")
 	lines, input := io.Pipe()
@@ -184,9 +165,9 @@ func TestConversationMoves(t *testing.T) {
 		done <- Converse(ctx, Conversation{Options: cli.Options{Address: first + "," + second, Timeout: time.Minute},
 			Group: "chat", Service: client.Agreed}, lines, &out, &errOut)
 	}()
-	meet(ctx, t, first, "chat")
+	meet(ctx, t, first, "chat", 2)
 	a.Close()
-	c := meet(ctx, t, second, "chat")
+	c := meet(ctx, t, second, "chat", 2)
 	io.WriteString(input, "hello\n")
 	ev, err := c.Next(ctx)
 	if m, ok := ev.(*client.Message); !ok || string(m.Data) != "hello" {
@@ -220,8 +201,7 @@ func (s slowMove) Next(ctx context.Context) (client.Event, error) {
 
 // The last line can go to a new session before the receiver has handled Moved. The command still waits for that line.
 func TestConversationEndsDuringMove(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testwait.Context(t)
 	a, first := alone(t, "a")
 	_, second := alone(t, "b")
 	options := cli.Options{Address: first + "," + second, Timeout: time.Minute}
@@ -241,7 +221,7 @@ func TestConversationEndsDuringMove(t *testing.T) {
 		c := Conversation{Options: options, Group: "chat", Service: client.Agreed}
 		done <- converse(ctx, slow, c, newPlainScreen(lines, &out, io.Discard))
 	}()
-	meet(ctx, t, first, "chat")
+	meet(ctx, t, first, "chat", 2)
 	_ = a.Close()
 	err = <-done
 	if err != nil || !strings.Contains(out.String(), "(you): hello") {

@@ -277,11 +277,8 @@ func TestConverseOnATerminal(t *testing.T) {
 	f := newFakeConn()
 	in, keys := io.Pipe()
 	defer keys.Close()
-	out := newWatchedBuffer()
-	scr := newTerminalScreen(struct {
-		io.Reader
-		io.Writer
-	}{in, out})
+	out := new(watchedBuffer)
+	scr := newTerminalScreen(terminal{in, out})
 	done := make(chan error, 1)
 	go func() {
 		done <- converse(context.Background(), leaver{f}, Conversation{Group: "chat", Service: client.Agreed, Color: true}, scr)
@@ -303,8 +300,8 @@ func TestConverseOnATerminal(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if strings.Contains(out.text.String(), "(id ") {
-		t.Errorf("a conversation needs no IDs:\n%s", out.text.String())
+	if strings.Contains(out.String(), "(id ") {
+		t.Errorf("a conversation needs no IDs:\n%s", out.String())
 	}
 	if got := strings.Join(f.calls, "\n"); got != "join chat\nagreed 0 \"hello\" [chat]\nagreed 0 \"/x\" [chat]\nleave chat" {
 		t.Errorf("calls:\n%s", got)
@@ -318,10 +315,7 @@ func TestLineWithoutAnswer(t *testing.T) {
 		in, keys := io.Pipe()
 		defer keys.Close()
 		var out strings.Builder
-		scr := newTerminalScreen(struct {
-			io.Reader
-			io.Writer
-		}{in, &out})
+		scr := newTerminalScreen(terminal{in, &out})
 		done := make(chan error, 1)
 		go func() { done <- converse(t.Context(), leaver{f}, Conversation{Group: "chat"}, scr) }()
 		answer := func(after time.Duration, notices int) {

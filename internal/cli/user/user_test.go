@@ -23,6 +23,7 @@ import (
 	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/shared/amount"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -240,7 +241,7 @@ func bursts(size int) (calls []string) {
 func TestReceiveByHand(t *testing.T) {
 	f := newFakeConn()
 	in, write := io.Pipe()
-	out := newWatchedBuffer()
+	out := new(watchedBuffer)
 	done := make(chan error, 1)
 	go func() { done <- Run(context.Background(), answering{f}, in, out, io.Discard) }()
 	io.WriteString(write, "d\np\n")
@@ -263,7 +264,7 @@ func TestReceiveByHand(t *testing.T) {
 func TestLostSession(t *testing.T) {
 	f := newFakeConn(hello)
 	in, write := io.Pipe()
-	out := newWatchedBuffer()
+	out := new(watchedBuffer)
 	done := make(chan error, 1)
 	go func() { done <- Run(context.Background(), answering{f}, in, out, io.Discard) }()
 	out.waitFor(t, "hello\n")
@@ -318,16 +319,19 @@ func TestMistakesDoNotEndTheProgram(t *testing.T) {
 	}
 }
 
+// terminal is the keyboard and the screen of a user.
+type terminal struct {
+	io.Reader
+	io.Writer
+}
+
 // TestTerminal types on a terminal while events arrive: the line must be on the screen again after each event, and must
 // reach the program whole.
 func TestTerminal(t *testing.T) {
 	f := newFakeConn()
 	in, keys := io.Pipe()
-	out := newWatchedBuffer()
-	scr := newTerminalScreen(struct {
-		io.Reader
-		io.Writer
-	}{in, out})
+	out := new(watchedBuffer)
+	scr := newTerminalScreen(terminal{in, out})
 	done := make(chan error, 1)
 	go func() { done <- run(context.Background(), f, scr) }()
 	out.waitFor(t, "> ")
@@ -352,8 +356,8 @@ func TestTerminal(t *testing.T) {
 	if err := <-done; err != nil {
 		t.Error(err)
 	}
-	if !strings.HasSuffix(out.text.String(), "bye\r\n") {
-		t.Errorf("the screen ends with %q", out.text.String()[max(0, out.text.Len()-40):])
+	if !strings.HasSuffix(out.String(), "bye\r\n") {
+		t.Errorf("the screen has %q", out)
 	}
 	if got := strings.Join(f.calls, "\n"); got != "join chat\nsafe 1 \"good day\" [chat]" {
 		t.Errorf("calls:\n%s", got)
@@ -362,44 +366,11 @@ func TestTerminal(t *testing.T) {
 }
 
 // watchedBuffer is an output that a test can wait on.
-type watchedBuffer struct {
-	mu   sync.Mutex
-	cond *sync.Cond
-	text strings.Builder
-}
-
-func newWatchedBuffer() *watchedBuffer {
-	w := new(watchedBuffer)
-	w.cond = sync.NewCond(&w.mu)
-	return w
-}
-
-func (w *watchedBuffer) Write(p []byte) (int, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.text.Write(p)
-	w.cond.Broadcast()
-	return len(p), nil
-}
+type watchedBuffer struct{ testtext.Buffer }
 
 func (w *watchedBuffer) waitFor(t *testing.T, part string) {
 	t.Helper()
-	late := false
-	stop := context.AfterFunc(testwait.Context(t), func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		late = true
-		w.cond.Broadcast()
-	})
-	defer stop()
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for !strings.Contains(w.text.String(), part) {
-		if late {
-			t.Fatalf("waited for %q, have %q", part, w.text.String())
-		}
-		w.cond.Wait()
-	}
+	testwait.Until(t, func() bool { return strings.Contains(w.String(), part) }, part, " in\n", w)
 }
 
 // TestAdvice: no command advises to write Go. The advice of the libraries is either translated, or about options that
@@ -445,62 +416,48 @@ func TestAdvice(t *testing.T) {
 	}
 }
 
-// TestExplainLongNames: the user has not chosen the Evensong protocol, and can only choose other names.
-func TestExplainLongNames(t *testing.T) {
-	err := &client.Error{Op: "dial evensong://db1:4803", Code: client.ErrIllegalMessage, Reason: "other-protocol",
+// TestExplain: the advice fits the error and the user's options.
+func TestExplain(t *testing.T) {
+	other := &client.Error{Op: "dial evensong://db1:4803", Code: client.ErrIllegalMessage, Reason: "other-protocol",
 		Detail: "the server does not speak the Evensong protocol; for a Spread daemon, dial without evensong://"}
-	if got := cli.Explain(err, cli.Options{Long: true}).Error(); strings.Contains(got, "evensong://") || !strings.Contains(got, "at most 31 characters") {
-		t.Error(got)
-	}
-	if got := cli.Explain(err, cli.Options{}).Error(); !strings.Contains(got, "dial without evensong://") {
-		t.Error(got)
-	}
-}
-
-// TestExplainLost: a connection can be lost without a reason from the daemon. If the daemon gave one, the command adds
-// no guess.
-func TestExplainLost(t *testing.T) {
-	for _, r := range []struct {
-		err  *client.Error
-		want string
-	}{
-		{&client.Error{Code: client.ErrConnectionClosed, Err: io.EOF}, `the connection was lost; check the daemon with "evensong status"`},
-		{&client.Error{Code: client.ErrConnectionClosed, Reason: "shutdown"}, "\nthe daemon closed the session"},
-		{&client.Error{Code: client.ErrConnectionClosed, Err: context.DeadlineExceeded}, "check that the address is the client address of a daemon"},
-	} {
-		if got := cli.Explain(r.err, cli.Options{}).Error(); !strings.Contains(got, r.want) {
-			t.Errorf("%v: %q, want %q", r.err, got, r.want)
-		}
-	}
-}
-
-// TestExplainPassword: the error names the missing part.
-func TestExplainPassword(t *testing.T) {
 	refused := &client.Error{Op: "dial 4803", Code: client.ErrAuth, Detail: "method PWORD: wrong user or password"}
 	offered := &client.Error{Op: "dial 4803", Code: client.ErrAuth, Reason: "wants-password"}
+	later := &client.Error{Op: "dial x", Code: client.ErrQuota, Reason: "login-later", Detail: "no majority"}
+	const closed = client.ErrConnectionClosed
+	var none cli.Options
+	original, native := cli.Options{Address: "4803"}, cli.Options{Address: "evensong://localhost:4803"}
 	for _, r := range []struct {
-		err  error
-		o    cli.Options
-		want string
+		err         error
+		o           cli.Options
+		want, never string
 	}{
-		{offered, cli.Options{}, "\nset the login with -n, and the password with -p or in EVENSONG_PASSWORD"},
-		{refused, cli.Options{Login: "alice"}, "\nset the password with -p, or in EVENSONG_PASSWORD"},
-		{refused, cli.Options{Login: "alice", Password: "x"}, "\ncheck the login (-n) and the password (-p)"},
-		{&client.Error{Op: "dial 4803", Code: client.ErrAuth}, cli.Options{}, "\nread the reason in the daemon's log. The daemon may need a login and a password (-n, -p), or its spread.access_ip may not list this address"},
+		// With long names, the user has not chosen the Evensong protocol, and can only choose other names.
+		{other, cli.Options{Long: true}, "at most 31 characters", "evensong://"},
+		{other, none, "dial without evensong://", ""},
+		// A connection can be lost without a reason from the daemon. If the daemon gave one, the command adds no guess.
+		{&client.Error{Code: closed, Err: io.EOF}, none,
+			`the connection was lost; check the daemon with "evensong status"`, ""},
+		{&client.Error{Code: closed, Reason: "shutdown"}, none, "\nthe daemon closed the session", ""},
+		{&client.Error{Code: closed, Err: context.DeadlineExceeded}, none,
+			"check that the address is the client address of a daemon", ""},
+		// An error about a password names the missing part.
+		{offered, none, "\nset the login with -n, and the password with -p or in EVENSONG_PASSWORD", ""},
+		{refused, cli.Options{Login: "alice"}, "\nset the password with -p, or in EVENSONG_PASSWORD", ""},
+		{refused, cli.Options{Login: "alice", Password: "x"}, "\ncheck the login (-n) and the password (-p)", ""},
+		{&client.Error{Op: "dial 4803", Code: client.ErrAuth}, none, "\nread the reason in the daemon's log. " +
+			"The daemon may need a login and a password (-n, -p), " +
+			"or its spread.access_ip may not list this address", ""},
+		// A daemon that postpones a login is not full, and its status shows no such limit.
+		{later, none, "no majority", "no more sessions"},
+		// The advice about names fits the protocol in use.
+		{&client.Error{Code: client.ErrIllegalName}, original, "from '$' to '~'", ""},
+		{&client.Error{Code: client.ErrIllegalGroup}, original, "from '$' to '~'", ""},
+		{&client.Error{Code: client.ErrIllegalName}, native, "bytes of UTF-8", ""},
+		{&client.Error{Code: client.ErrIllegalGroup}, native, "bytes of UTF-8", ""},
 	} {
-		if got := cli.Explain(r.err, r.o).Error(); !strings.Contains(got, r.want) {
-			t.Errorf("%+v: %q, want %q", r.o, got, r.want)
-		}
-	}
-}
-
-// TestExplainNativeProtocol: the advice about names fits the protocol in use.
-func TestExplainNativeProtocol(t *testing.T) {
-	for _, code := range []client.Code{client.ErrIllegalName, client.ErrIllegalGroup} {
-		err := &client.Error{Code: code}
-		original, native := cli.Explain(err, cli.Options{Address: "4803"}).Error(), cli.Explain(err, cli.Options{Address: "evensong://localhost:4803"}).Error()
-		if !strings.Contains(original, "from '$' to '~'") || !strings.Contains(native, "bytes of UTF-8") {
-			t.Errorf("%v: %s; in the Evensong protocol: %s", code, original, native)
+		got := cli.Explain(r.err, r.o).Error()
+		if !strings.Contains(got, r.want) || r.never != "" && strings.Contains(got, r.never) {
+			t.Errorf("%v, %+v: %q, want %q and not %q", r.err, r.o, got, r.want, r.never)
 		}
 	}
 }
