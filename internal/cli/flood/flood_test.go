@@ -99,14 +99,23 @@ func TestOneDirection(t *testing.T) {
 	wg.Wait()
 }
 
-// awaitMember waits until another session is in the usual group.
-func awaitMember(t *testing.T, addr string) {
-	c, err := client.Dial(limited(t), addr)
+// join connects a session that joins the usual group.
+func join(t *testing.T, addr string, options ...client.Option) *client.Conn {
+	c, err := client.Dial(limited(t), addr, options...)
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Cleanup(func() { _ = c.Close() }) // a test may have closed it
+	if err := c.Join(t.Context(), DefaultGroup); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+// awaitMember waits until another session is in the usual group.
+func awaitMember(t *testing.T, addr string) {
+	c := join(t, addr)
 	defer c.Close()
-	c.Join(t.Context(), DefaultGroup)
 	for ev, err := range c.Events(limited(t)) {
 		if err != nil {
 			t.Fatal(err)
@@ -120,18 +129,13 @@ func awaitMember(t *testing.T, addr string) {
 // TestMemberGone loses a member that has not sent its last message.
 func TestMemberGone(t *testing.T) {
 	addr := serve(t)
-	ctx, cancel := context.WithCancel(limited(t))
 	done := make(chan error, 1)
 	go func() {
 		_, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Messages: 10, Members: 2})
 		done <- err
 	}()
-	c, err := client.Dial(ctx, addr, client.WithName("deserter"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Join(ctx, DefaultGroup)
-	for ev, err := range c.Events(ctx) {
+	c := join(t, addr, client.WithName("deserter"))
+	for ev, err := range c.Events(limited(t)) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -143,21 +147,11 @@ func TestMemberGone(t *testing.T) {
 	if err := <-done; err == nil || !strings.Contains(err.Error(), "#deserter#d left after 0 messages") {
 		t.Errorf("%v", err)
 	}
-	cancel()
 }
 
 func TestTooManyMembers(t *testing.T) {
 	addr := serve(t)
-	var cs []*client.Conn
-	for range 2 {
-		c, err := client.Dial(limited(t), addr)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		c.Join(t.Context(), DefaultGroup)
-		cs = append(cs, c)
-	}
+	cs := []*client.Conn{join(t, addr), join(t, addr)}
 	awaitMember(t, addr)
 	_, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Members: 2})
 	if err == nil || !strings.Contains(err.Error(), "more than the expected 2") {
@@ -226,14 +220,9 @@ func TestServers(t *testing.T) {
 // TestStuck waits for a member that never sends.
 func TestStuck(t *testing.T) {
 	addr := serve(t)
-	c, err := client.Dial(limited(t), addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	c.Join(t.Context(), DefaultGroup)
+	join(t, addr)
 	const patience = 3 * time.Second // the flood must not time out while its own messages are under way
-	_, err = Run(limited(t), Config{Session: cli.Options{Address: addr}, Messages: 10, Members: 2, Patience: patience})
+	_, err := Run(limited(t), Config{Session: cli.Options{Address: addr}, Messages: 10, Members: 2, Patience: patience})
 	if err == nil || !strings.Contains(err.Error(), "timed out with 10 messages sent and 10 received") {
 		t.Errorf("%v", err)
 	}
