@@ -295,12 +295,15 @@ func testNoMajority(t *testing.T) {
 	}
 }
 
-// An elected command starts again after each loss, until it ends on its own.
+// An elected command starts again after each loss, until it ends on its own. So does a leader that was elected at its
+// only attempt.
 func TestElectAgain(t *testing.T) {
-	s := &space{}
-	o := output{ready: func() { s.cancel() }}
-	if status, err := o.run(t, s, Job{Elect: true}, "third"); err != nil || s.calls != 3 {
-		t.Error(status, err, s.calls)
+	for _, once := range []bool{false, true} {
+		s := &space{status: replicated.Status{Majority: once}}
+		o := output{ready: func() { s.cancel() }}
+		if status, err := o.run(t, s, Job{Elect: true, Once: once}, "third"); err != nil || s.calls != 3 {
+			t.Error(once, status, err, s.calls)
+		}
 	}
 }
 
@@ -335,15 +338,6 @@ func TestFirstAttempt(t *testing.T) {
 		if status, err := new(output).run(t, &space{status: majority, wait: true}, j, "print"); status != 7 {
 			t.Errorf("%+v, taken: %d, %v", j, status, err)
 		}
-	}
-}
-
-// A leader that was elected at its first attempt stands again, too.
-func TestElectAgainAfterWait(t *testing.T) {
-	s := &space{status: replicated.Status{Majority: true}}
-	o := output{ready: func() { s.cancel() }}
-	if status, err := o.run(t, s, Job{Elect: true, Once: true}, "third"); err != nil || s.calls != 3 {
-		t.Error(status, err, s.calls)
 	}
 }
 
