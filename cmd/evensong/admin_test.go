@@ -7,11 +7,14 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
@@ -22,6 +25,35 @@ func evensong(args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	code = run(append([]string{"evensong"}, args...), strings.NewReader(""), &out, &errs)
 	return code, out.String(), errs.String()
+}
+
+// writeFile writes a file that only its owner can read.
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// serveAdmin answers at an admin socket until the test ends.
+func serveAdmin(t *testing.T, socket string, handle http.HandlerFunc) {
+	t.Helper()
+	l, err := net.Listen("unix", socket)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := &httptest.Server{Listener: l, Config: &http.Server{Handler: handle, ReadHeaderTimeout: time.Minute}}
+	s.Start()
+	t.Cleanup(s.Close)
+}
+
+// withSubcommands returns a command and all commands below it.
+func withSubcommands(cmd *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{cmd}
+	for _, sub := range cmd.Commands() {
+		all = append(all, withSubcommands(sub)...)
+	}
+	return all
 }
 
 // TestAdminUsage: exit status and error text of mistakes that need no daemon.
@@ -71,18 +103,10 @@ func TestCompletion(t *testing.T) {
 	// called beta.
 	dir := t.TempDir()
 	for _, name := range []string{"alpha-1.admin", "gamma-1.admin"} {
-		if err := os.WriteFile(filepath.Join(dir, name), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, filepath.Join(dir, name), "")
 	}
 	for _, name := range []string{"alpha-2.admin", "beta-1.admin", "beta-2.admin"} {
-		ln, err := net.Listen("unix", filepath.Join(dir, name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		s := &http.Server{Handler: http.NotFoundHandler()}
-		go s.Serve(ln)
-		defer s.Close()
+		serveAdmin(t, filepath.Join(dir, name), http.NotFound)
 	}
 	// The requests of the shells' completion scripts.
 	for args, want := range map[string]string{
@@ -106,9 +130,7 @@ func TestCompletion(t *testing.T) {
 func TestParseSpmonitor(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", t.TempDir()) // without the sockets of daemons that run on this machine
 	conf := filepath.Join(t.TempDir(), "spread.conf")
-	if err := os.WriteFile(conf, []byte("Spread_Segment unicast { a 127.0.0.1 }\nRuntimeDir = /run/here\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }\nRuntimeDir = /run/here\n")
 	for _, row := range []struct {
 		args string
 		want string // part of the error
@@ -167,9 +189,7 @@ func TestSpmonitorFindsFile(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", dir)
 	t.Setenv(envAdmin, "gone")
 	t.Setenv(envRuntimeDir, "")
-	if err := os.WriteFile("spread.conf", []byte("Spread_Segment 127.0.0.255 { a 127.0.0.1 }\nRuntimeDir = /run/here\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, "spread.conf", "Spread_Segment 127.0.0.255 { a 127.0.0.1 }\nRuntimeDir = /run/here\n")
 	asked := func() string {
 		var out, errs bytes.Buffer
 		run([]string{"spmonitor"}, strings.NewReader("0\n9\n"), &out, &errs)

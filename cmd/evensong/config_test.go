@@ -25,9 +25,7 @@ func TestConfigCommand(t *testing.T) {
 		"rules.conf": "Spread_Segment 10.0.0.255 { a 10.0.0.1\n b 10.0.0.2 }\nWindow = 90\nDaemonUser = evensong\nEventTimeStamp\nAccessRules {\n deny join group=x\n}\n",
 		"bad.conf":   "Spread_Segment 10.0.0.255 { a 10.0.0.1 }\nWidnow = 1\nTokenTimeout = x\n",
 	} {
-		if err := os.WriteFile(name, []byte(content), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, name, content)
 	}
 	t.Setenv("EVENSONG_CLUSTER", "choir")
 	for _, row := range []struct {
@@ -125,15 +123,9 @@ func TestNoFile(t *testing.T) {
 
 func TestConfigCheckJSON(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "bad.conf")
-	if err := os.WriteFile(name, []byte("Spread_Segment 10.0.0.255 { a 10.0.0.1 }\nWidnow = 1\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	cmd := newConfigCommand()
-	var out bytes.Buffer
-	cmd.SetOut(&out)
-	cmd.SetErr(&bytes.Buffer{})
-	cmd.SetArgs([]string{"check", "-o", "json", name})
-	if err := cmd.Execute(); err == nil {
+	writeFile(t, name, "Spread_Segment 10.0.0.255 { a 10.0.0.1 }\nWidnow = 1\n")
+	code, out, _ := evensong("config", "check", "-o", "json", name)
+	if code == 0 {
 		t.Error("no error")
 	}
 	var got struct {
@@ -143,7 +135,9 @@ func TestConfigCheckJSON(t *testing.T) {
 			Severity, Text, Hint string
 		}
 	}
-	if err := json.Unmarshal(out.Bytes(), &got); err != nil || got.Valid || len(got.Problems) != 1 || got.Problems[0].Line != 2 || got.Problems[0].Severity != "error" {
-		t.Errorf("%v: %s", err, out.String())
+	err := json.Unmarshal([]byte(out), &got)
+	if err != nil || got.Valid || len(got.Problems) != 1 ||
+		got.Problems[0].Line != 2 || got.Problems[0].Severity != "error" {
+		t.Errorf("%v: %s", err, out)
 	}
 }

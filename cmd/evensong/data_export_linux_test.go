@@ -51,7 +51,7 @@ func TestExportOutputs(t *testing.T) {
 		}
 	}
 	for space, succeeds := range map[string]bool{"main": true, "other": false} {
-		keyboard, terminal := jobTerminal(t)
+		keyboard, terminal := openTerminal(t, 80)
 		cmd := exec.Command("evensong", "data", "export", "--space", space, "-s", address)
 		cmd.Stdout, cmd.Stderr = terminal, terminal
 		err := cmd.Run()
@@ -61,9 +61,7 @@ func TestExportOutputs(t *testing.T) {
 			t.Errorf("%s on a terminal: %v: %q", space, err, shown)
 		} else if succeeds {
 			file := filepath.Join(t.TempDir(), "out")
-			if err := os.WriteFile(file, shown, 0o600); err != nil {
-				t.Fatal(err)
-			}
+			writeFile(t, file, string(shown))
 			wantRun(t, 0, "1 entry did not differ", "data", "import", file, "-s", address)
 		}
 	}

@@ -33,28 +33,14 @@ func (*idleStore) Freeze() func(io.Writer) error {
 
 // openIdleStores begins the disk machine "db" in the space "shop". It stops the last member again.
 func openIdleStores(t *testing.T, d *daemon.Daemon, names ...string) {
-	ctx, results := testwait.Context(t), make(chan error, len(names))
-	var space *replicated.Space
+	var members []openingStore
 	for _, name := range names {
-		s, openErr := d.Open(ctx, "shop")
-		streams, listenErr := replicated.ListenTCP("127.0.0.1:0", "")
-		if err := errors.Join(openErr, listenErr); err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { _ = s.Close() })
-		space = s
-		config := replicated.DiskConfig{Name: name, Members: names, Streams: streams, Dir: t.TempDir()}
-		go func() {
-			_, err := replicated.OpenDiskMachine(ctx, s, "db", &idleStore{}, config)
-			results <- err
-		}()
+		members = append(members, beginStore(t, d, &idleStore{}, replicated.DiskConfig{Name: name, Members: names}))
 	}
-	for range names {
-		if err := <-results; err != nil {
-			t.Fatal(err)
-		}
+	for _, m := range members {
+		m.await()
 	}
-	if err := space.Close(); err != nil {
+	if err := members[len(members)-1].space.Close(); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -103,16 +89,16 @@ func wantStores(t *testing.T, d *daemon.Daemon, args string, wantCode int, want 
 	}
 }
 
-// An openedStore is the outcome of OpenDiskMachine.
-type openedStore struct {
-	*replicated.DiskObject[int, int]
-	err error
+// An openingStore is a member during OpenDiskMachine.
+type openingStore struct {
+	space *replicated.Space
+	await func() *replicated.DiskObject[int, int] // returns when the member has opened
 }
 
-// beginStore opens a member of the disk machine "db" in the background. The returned function waits for that.
+// beginStore opens a member of the disk machine "db" in the background.
 func beginStore(t *testing.T, d *daemon.Daemon, store replicated.DiskMachine[int, int], config replicated.DiskConfig,
-) func() *replicated.DiskObject[int, int] {
-	ctx, opened := testwait.Context(t), make(chan openedStore, 1)
+) openingStore {
+	ctx, opened := testwait.Context(t), make(chan error, 1)
 	s, openErr := d.Open(ctx, "shop")
 	streams, listenErr := replicated.ListenTCP("127.0.0.1:0", "")
 	if err := errors.Join(openErr, listenErr); err != nil {
@@ -120,17 +106,18 @@ func beginStore(t *testing.T, d *daemon.Daemon, store replicated.DiskMachine[int
 	}
 	t.Cleanup(func() { _ = s.Close() })
 	config.Streams, config.Dir = streams, t.TempDir()
+	var object *replicated.DiskObject[int, int]
 	go func() {
-		object, err := replicated.OpenDiskMachine(ctx, s, "db", store, config)
-		opened <- openedStore{object, err}
+		var err error
+		object, err = replicated.OpenDiskMachine(ctx, s, "db", store, config)
+		opened <- err
 	}()
-	return func() *replicated.DiskObject[int, int] {
-		o := <-opened
-		if o.err != nil {
-			t.Fatal(o.err)
+	return openingStore{s, func() *replicated.DiskObject[int, int] {
+		if err := <-opened; err != nil {
+			t.Fatal(err)
 		}
-		return o.DiskObject
-	}
+		return object
+	}}
 }
 
 // A slowStore syncs when its context has ended.
@@ -154,7 +141,7 @@ func awaitStores(t *testing.T, d *daemon.Daemon, n int) {
 func TestDataStoresAdopt(t *testing.T) {
 	d := testdaemon.OnSockets(t).Start(daemon.Config{Voters: []string{"d"}, StateDir: t.TempDir()})
 	members := []string{"a", "b", "c"}
-	opened := beginStore(t, d, &idleStore{"raft"}, replicated.DiskConfig{Name: "a", Members: members, Copies: 1})
+	a := beginStore(t, d, &idleStore{"raft"}, replicated.DiskConfig{Name: "a", Members: members, Copies: 1})
 	beginStore(t, d, &idleStore{"raft"}, replicated.DiskConfig{Name: "b", Members: members, Copies: 1})
 	awaitStores(t, d, 2)
 	wantStores(t, d, "adopt db", cli.ExitUsage, "MEMBER")
@@ -162,18 +149,18 @@ func TestDataStoresAdopt(t *testing.T) {
 	wantStores(t, d, "adopt db x --timeout 2s", cli.ExitFailure, `(--timeout): 0 programs with the name "x"`)
 	wantStores(t, d, "adopt db a", cli.ExitFailure, `"b" may be newer; adopt that one, move it aside, or add --force`)
 	wantStores(t, d, "adopt db a --force", 0, `adopted the store of "a" for "db"`)
-	opened()
+	a.await()
 	wantStores(t, d, "adopt db a --force", cli.ExitFailure, `delete it with "evensong kv delete --machine"`)
 }
 
 func TestDataStoresAdoptOutlastsItsTimeout(t *testing.T) {
 	d := testdaemon.OnSockets(t).Start(daemon.Config{Voters: []string{"d"}, StateDir: t.TempDir()})
 	until, release := context.WithCancel(t.Context())
-	opened := beginStore(t, d, &slowStore{idleStore{"raft"}, until}, onlyA())
+	a := beginStore(t, d, &slowStore{idleStore{"raft"}, until}, onlyA())
 	awaitStores(t, d, 1)
 	wantStores(t, d, "adopt db a --timeout 3s", cli.ExitUnknown, `read "evensong status" before you repeat`)
 	release()
-	opened()
+	a.await()
 }
 
 func onlyA() replicated.DiskConfig { return replicated.DiskConfig{Name: "a", Members: []string{"a"}} }
@@ -182,7 +169,7 @@ func TestDataStoresSkip(t *testing.T) {
 	d := testdaemon.OnSockets(t).Start(daemon.Config{Voters: []string{"d"}, StateDir: t.TempDir()})
 	wantStores(t, d, "skip db 1", cli.ExitFailure, "no such state machine")
 	store := &idleStore{}
-	object := beginStore(t, d, store, onlyA())()
+	object := beginStore(t, d, store, onlyA()).await()
 	_, err := object.Do(testwait.Context(t), 0)
 	if err == nil {
 		t.Fatal("the store has applied the operation")
@@ -193,7 +180,7 @@ func TestDataStoresSkip(t *testing.T) {
 	wantStores(t, d, "skip db 2", cli.ExitFailure, "the log ends with operation 1")
 	wantStores(t, d, "skip db 1", 0, `skipped operation 1 of "db"`)
 	wantStores(t, d, "skip db 1", cli.ExitFailure, "already skipped")
-	beginStore(t, d, store, onlyA())()
+	beginStore(t, d, store, onlyA()).await()
 }
 
 func TestCommandWordsKeepNames(t *testing.T) {

@@ -5,7 +5,6 @@ package main
 import (
 	"bytes"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -59,9 +58,7 @@ func TestCheckDiskBackup(t *testing.T) {
 		"the file is empty":     "",
 		"the file is not from ": "hello\n",
 	} {
-		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, file, content)
 		code := cli.ExitFailure
 		if content == whole {
 			code = 0

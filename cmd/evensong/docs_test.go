@@ -5,7 +5,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
@@ -34,6 +33,7 @@ import (
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 )
 
 // TestDocuments runs the marked commands of all documents (package docscript). Each document has its own daemon "d",
@@ -117,7 +117,7 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 	type background struct {
 		docscript.Block
 		cmd   *exec.Cmd
-		out   *output
+		out   *testtext.Buffer
 		ended context.Context // its cause is how the command ended
 	}
 	var waiting []background
@@ -138,7 +138,7 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 		}
 		for i, c := range b.Commands {
 			c.Text, c.Output = free.Replace(c.Text), replaceAll(free, c.Output)
-			out := &output{}
+			out := &testtext.Buffer{}
 			text := c.Text
 			if b.Interrupt {
 				text = "exec " + text // else some shells die of Ctrl-C, too, and hide the command's status
@@ -172,7 +172,7 @@ func runDocument(t *testing.T, blocks []docscript.Block) {
 				go func() { end(cmp.Or(cmd.Wait(), errDone)) }()
 				waiting = append(waiting, background{b, cmd, out, ended})
 				waiting[len(waiting)-1].Commands = []docscript.Command{c}
-				if !out.await(ended, free.Replace(b.Ready)) {
+				if !awaitText(ended, out, free.Replace(b.Ready)) {
 					t.Fatalf("line %d: %s: ended (%v) without %q in\n%s", c.Line, c.Text, context.Cause(ended), b.Ready, out.String())
 				}
 				if b.As != "" {
@@ -298,7 +298,7 @@ func replaceAll(r *strings.Replacer, lines []string) []string {
 	return lines
 }
 
-func judge(t *testing.T, c docscript.Command, err error, want int, out *output) {
+func judge(t *testing.T, c docscript.Command, err error, want int, out *testtext.Buffer) {
 	t.Helper()
 	status := 0
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
@@ -314,26 +314,8 @@ func judge(t *testing.T, c docscript.Command, err error, want int, out *output) 
 	}
 }
 
-// output has the output of a command, also while it runs.
-type output struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.text.String()
-}
-
-// await looks for a text until ctx ends.
-func (o *output) await(ctx context.Context, text string) bool {
+// awaitText looks for a text in the output of a command until ctx ends.
+func awaitText(ctx context.Context, o *testtext.Buffer, text string) bool {
 	for !strings.Contains(o.String(), text) {
 		select {
 		case <-ctx.Done():
@@ -347,7 +329,7 @@ func (o *output) await(ctx context.Context, text string) bool {
 // A terminal is a reader's terminal, with input for a command and its output.
 type terminal struct {
 	in   io.Writer
-	out  *output
+	out  *testtext.Buffer
 	seen int // bytes that the document has shown
 }
 

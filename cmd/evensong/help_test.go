@@ -8,8 +8,6 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"github.com/spf13/cobra"
-
 	"evensong/internal/cli/manual"
 	"evensong/internal/server/config"
 )
@@ -82,10 +80,9 @@ func TestTopicsAndCommands(t *testing.T) {
 
 // TestHelpFits: the help of each command has examples, and fits 80 columns.
 func TestHelpFits(t *testing.T) {
-	var walk func(cmd *cobra.Command)
-	walk = func(cmd *cobra.Command) {
+	for _, cmd := range withSubcommands(newRootCommand()) {
 		if cmd.Hidden {
-			return
+			continue
 		}
 		if cmd.Example == "" {
 			t.Errorf("%s has no examples", cmd.CommandPath())
@@ -96,11 +93,7 @@ func TestHelpFits(t *testing.T) {
 				t.Errorf("%s --help: %d columns: %s", cmd.CommandPath(), n, line)
 			}
 		}
-		for _, c := range cmd.Commands() {
-			walk(c)
-		}
 	}
-	walk(newRootCommand())
 }
 
 // TestDaemonFlagGroups: each setting of a daemon has its place in the help.

@@ -4,10 +4,8 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -91,7 +89,15 @@ func TestLockOnTerminal(t *testing.T) {
 }
 
 func (d dialog) run(t *testing.T, addr, wrapper string) {
-	keyboard, terminal := jobTerminal(t)
+	keyboard, terminal := openTerminal(t, 80)
+	modes, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
+	if err != nil {
+		t.Fatal(err)
+	}
+	modes.Lflag &^= unix.ECHO
+	if err := unix.IoctlSetTermios(int(terminal.Fd()), unix.TCSETS, modes); err != nil {
+		t.Fatal(err)
+	}
 	c := jobShell(t, addr, wrapper, "--norc", "--noediting", "-i")
 	c.Env = append(c.Env, "PS1="+prompt, "HISTFILE=")
 	c.Stdin, c.Stdout, c.Stderr, c.SysProcAttr.Setctty = terminal, terminal, terminal, true
@@ -124,28 +130,4 @@ func (d dialog) run(t *testing.T, addr, wrapper string) {
 		}
 		_, unread, _ = strings.Cut(unread, want)
 	}
-}
-
-// jobTerminal returns both ends of a new terminal without echo.
-func jobTerminal(t *testing.T) (keyboard, terminal *os.File) {
-	check := func(err error) {
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
-	check(err)
-	keyboard = os.NewFile(uintptr(fd), "keyboard")
-	t.Cleanup(func() { keyboard.Close() })
-	check(unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
-	n, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
-	check(err)
-	modes, err := unix.IoctlGetTermios(fd, unix.TCGETS)
-	check(err)
-	modes.Lflag &^= unix.ECHO
-	check(unix.IoctlSetTermios(fd, unix.TCSETS, modes))
-	terminal, err = os.OpenFile(fmt.Sprint("/dev/pts/", n), os.O_RDWR|syscall.O_NOCTTY, 0)
-	check(err)
-	t.Cleanup(func() { terminal.Close() })
-	return keyboard, terminal
 }

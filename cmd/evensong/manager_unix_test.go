@@ -7,13 +7,8 @@ package main
 import (
 	"context"
 	"log/slog"
-	"net"
-	"path/filepath"
 	"testing"
 	"time"
-
-	"evensong/internal/testing/testcluster"
-	"evensong/internal/testing/testwait"
 )
 
 // scripted is a daemon that ends after a number of checks.
@@ -51,27 +46,16 @@ func TestHangEndsSignsOfLife(t *testing.T) {
 		{"hung data", scripted{data: func(int) (uint64, bool) { return 7, true }}, dataChecks},
 		{"hung loop", scripted{data: idle, loop: context.DeadlineExceeded}, 0},
 	} {
-		dir := testcluster.ShortDir(t)
-		said, err := net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer said.Close()
-		t.Setenv("NOTIFY_SOCKET", filepath.Join(dir, "notify"))
+		hear := listenAsManager(t)
 		c.daemon.last, c.daemon.done = checks, make(chan struct{})
 		m := &manager{log: slog.New(slog.DiscardHandler)}
 		go func() {
 			m.watch(&c.daemon, time.Millisecond)
 			m.stopping()
 		}()
-		_ = said.SetReadDeadline(testwait.Deadline())
 		alive := 0
-		for b := make([]byte, 100); ; alive++ {
-			if n, _, err := said.ReadFrom(b); err != nil {
-				t.Fatal(err)
-			} else if string(b[:n]) != "WATCHDOG=1" {
-				break
-			}
+		for hear() == "WATCHDOG=1" {
+			alive++
 		}
 		if alive != c.want {
 			t.Errorf("%s: %d signs of life, want %d", c.name, alive, c.want)

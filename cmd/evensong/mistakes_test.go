@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"evensong/internal/cli"
@@ -136,8 +135,7 @@ func profileNames() string {
 // TestNegative: no command takes a negative duration, or a number of things below zero.
 func TestNegative(t *testing.T) {
 	checked := 0
-	var walk func(cmd *cobra.Command)
-	walk = func(cmd *cobra.Command) {
+	for _, cmd := range withSubcommands(newRootCommand()) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			value := "-1"
 			switch a := f.Annotations[boundsKey]; {
@@ -154,11 +152,7 @@ func TestNegative(t *testing.T) {
 			}
 			checked++
 		})
-		for _, c := range cmd.Commands() {
-			walk(c)
-		}
 	}
-	walk(newRootCommand())
 	if checked < 40 {
 		t.Errorf("only %d flags", checked)
 	}
@@ -212,8 +206,7 @@ func TestNoTextOfLibraries(t *testing.T) {
 			}
 		}
 	}
-	var walk func(cmd *cobra.Command)
-	walk = func(cmd *cobra.Command) {
+	for _, cmd := range withSubcommands(newRootCommand()) {
 		path := strings.Fields(cmd.CommandPath())[1:]
 		if cmd.Args != nil { // a command with any number of arguments has its own rules
 			if err := cmd.Args(cmd, []string{"a", "b", "c"}); err != nil {
@@ -226,11 +219,7 @@ func TestNoTextOfLibraries(t *testing.T) {
 				check(append(path, "--"+f.Name+"=x")...)
 			}
 		})
-		for _, c := range cmd.Commands() {
-			walk(c)
-		}
 	}
-	walk(newRootCommand())
 }
 
 // TestRuntimeDirTold: the help of the daemon and the table of settings agree about the runtime directory, and the help
@@ -304,18 +293,13 @@ func TestHelpBesideArguments(t *testing.T) {
 			t.Errorf("%s: status %d, want %d\n%.80s%.200s", line, code, status, &out, &errs)
 		}
 	}
-	var visit func(*cobra.Command)
-	visit = func(cmd *cobra.Command) {
+	for _, cmd := range withSubcommands(newRootCommand()) {
 		for _, flag := range []string{" -h", " --help"} {
 			want(0, cmd.CommandPath()+flag)
 			want(cli.ExitUsage, cmd.CommandPath()+flag+" db1")
 			want(cli.ExitUsage, cmd.CommandPath()+" word"+flag)
 		}
-		for _, sub := range cmd.Commands() {
-			visit(sub)
-		}
 	}
-	visit(newRootCommand())
 	for _, args := range []string{
 		"help lock", "help lock -h", "-h lock", "kv --help put", "kv",
 		"serve -c x --help", "serve -h -c x", "data export --all -h", "status -vh", "status -hv",

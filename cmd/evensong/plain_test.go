@@ -5,10 +5,8 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
 	"path/filepath"
 	"reflect"
@@ -23,6 +21,8 @@ import (
 	"evensong/internal/admin/history"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testtext"
+	"evensong/internal/testing/testwait"
 )
 
 // What names and messages can have to harm a terminal or a page: marks for the direction of text, HTML, terminal codes.
@@ -47,8 +47,7 @@ func checkPlain(t *testing.T, command []string, out string) {
 
 // TestTextsInGroupsStayText: another member has a hostile name and sends a hostile message.
 func TestTextsInGroupsStayText(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
+	ctx := testwait.Context(t)
 	addr := testdaemon.Listening(t, daemon.Config{})
 	t.Setenv(envServer, "evensong://"+addr)
 	group := "room" + hostileName
@@ -85,7 +84,7 @@ func TestTextsInGroupsStayText(t *testing.T) {
 		{[]string{"user"}, "j " + group + "\n"},
 	} {
 		in, keys := io.Pipe()
-		out := &output{}
+		out := &testtext.Buffer{}
 		done := make(chan int, 1)
 		go func() { done <- run(append([]string{"evensong"}, row.command...), in, out, out) }()
 		if row.typed != "" {
@@ -153,11 +152,7 @@ func TestTextsOfDaemonsStayText(t *testing.T) {
 		"/v1/reload": hostileAnswer[api.Reloaded](),
 	}
 	socket := filepath.Join(dir, "a-4803.admin")
-	ln, err := net.Listen("unix", socket)
-	if err != nil {
-		t.Skip("no Unix sockets: ", err)
-	}
-	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	serveAdmin(t, socket, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		if a := answers[r.URL.Path]; a != nil {
 			json.NewEncoder(w).Encode(a)
@@ -165,10 +160,7 @@ func TestTextsOfDaemonsStayText(t *testing.T) {
 		}
 		w.WriteHeader(http.StatusNotFound)
 		json.NewEncoder(w).Encode(map[string]string{"code": "not-found", "error": "there is no " + hostileText})
-	})}
-	done := make(chan struct{})
-	go func() { defer close(done); srv.Serve(ln) }()
-	defer func() { srv.Close(); <-done }()
+	})
 	for _, command := range []string{"members", "members -o json", "groups", "groups -o json", "groups g", "groups unknown",
 		"status", "status -o json", "status --long", "monitor sessions", "monitor sessions -o json", "set", "monitor reload",
 		"events", "events -o json", "explain", "explain -o json", "data voters"} {

@@ -5,35 +5,16 @@
 package main
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
-
-// safeBuffer is a bytes.Buffer for two goroutines.
-type safeBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (s *safeBuffer) Write(p []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.Write(p)
-}
-
-func (s *safeBuffer) String() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.b.String()
-}
 
 // TestHangupReloads: SIGHUP makes a daemon read its file again, from any directory. A bad file is refused, and the
 // daemon continues.
@@ -41,12 +22,10 @@ func TestHangupReloads(t *testing.T) {
 	dir := testcluster.ShortDir(t)
 	t.Chdir(dir)
 	write := func(more string) {
-		if err := os.WriteFile("spread.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\n"+more), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, "spread.conf", "Spread_Segment unicast { a 127.0.0.1 }\n"+more)
 	}
 	write("")
-	var log safeBuffer
+	var log testtext.Buffer
 	defer func() {
 		if t.Failed() {
 			t.Log(log.String())

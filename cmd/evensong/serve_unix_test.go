@@ -24,6 +24,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -43,34 +44,38 @@ func serveInside(t *testing.T, log io.Writer, args ...string) (cancel func(), en
 	return cancel, done
 }
 
-// TestServiceManager runs a daemon like a service manager, which learns when the daemon is ready, that it is alive, and
-// that it stops. The log is the one of the file, and is opened again at SIGHUP.
-func TestServiceManager(t *testing.T) {
-	dir := testcluster.ShortDir(t)
-	said, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(dir, "notify"), Net: "unixgram"})
+// listenAsManager opens the socket of a service manager. The function hear waits for the next message of a daemon.
+func listenAsManager(t *testing.T) (hear func() string) {
+	path := filepath.Join(testcluster.ShortDir(t), "notify")
+	said, err := net.ListenPacket("unixgram", path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer said.Close()
-	t.Setenv("NOTIFY_SOCKET", filepath.Join(dir, "notify"))
-	t.Setenv("WATCHDOG_USEC", "100000")
-	hear := func() string {
+	t.Cleanup(func() { _ = said.Close() }) // it has sent nothing
+	t.Setenv("NOTIFY_SOCKET", path)
+	return func() string {
 		b := make([]byte, 100)
-		_ = said.SetReadDeadline(testwait.Deadline())
-		n, err := said.Read(b)
-		if err != nil {
+		deadlineErr := said.SetReadDeadline(testwait.Deadline())
+		n, _, err := said.ReadFrom(b)
+		if err := errors.Join(deadlineErr, err); err != nil {
 			t.Fatal(err)
 		}
 		return string(b[:n])
 	}
+}
+
+// TestServiceManager runs a daemon like a service manager, which learns when the daemon is ready, that it is alive, and
+// that it stops. The log is the one of the file, and is opened again at SIGHUP.
+func TestServiceManager(t *testing.T) {
+	dir := testcluster.ShortDir(t)
+	hear := listenAsManager(t)
+	t.Setenv("WATCHDOG_USEC", "100000")
 	conf, log, moved := filepath.Join(dir, "spread.conf"), filepath.Join(dir, "daemon.log"), filepath.Join(dir, "old.log")
-	if err := os.WriteFile(conf, []byte(`Spread_Segment unicast { a 127.0.0.1 }
+	writeFile(t, conf, `Spread_Segment unicast { a 127.0.0.1 }
 EventLogFile = "`+log+`"
 EventTimeStamp = "%Y"
 DebugFlags = { PRINT EXIT STATUS }
-`), 0o644); err != nil {
-		t.Fatal(err)
-	}
+`)
 	read := func(path string) string {
 		b, _ := os.ReadFile(path)
 		return string(b)
@@ -142,9 +147,7 @@ func TestServeRefused(t *testing.T) {
 	}
 	defer taken.Close()
 	conf, log := filepath.Join(dir, "spread.conf"), filepath.Join(dir, "daemon.log")
-	if err := os.WriteFile(conf, []byte("Spread_Segment unicast { a 127.0.0.1 }\nEventLogFile = \""+log+"\"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }\nEventLogFile = \""+log+"\"\n")
 	code, _, stderr := evensong("serve", "-n", "a", "-c", conf, "--listen", taken.Addr().String(), "--unix-socket", "none", "--admin-socket", "none")
 	said, _ := os.ReadFile(log)
 	for _, want := range []string{`"configuration read","file":"` + conf + `","reason":"set with -c"`, `"the daemon could not start","reason":"cannot bind: `, "choose a different address with --listen"} {
@@ -185,7 +188,7 @@ func TestOnlyByAddress(t *testing.T) {
 		if err := errors.Join(os.WriteFile(networks, []byte(row.networks), 0o644), os.WriteFile(conf, []byte("Spread_Segment unicast { a 127.0.0.1 }\nAllowedAuthMethods = IP\nAccessIPFile = "+networks+"\n"), 0o644)); err != nil {
 			t.Fatal(err)
 		}
-		var log safeBuffer
+		var log testtext.Buffer
 		cancel, ended := serveInside(t, &log, "-n", "a", "-c", conf, "--unix-socket", socket, "--admin-socket", "none")
 		testwait.Until(t, func() bool { return strings.Contains(log.String(), `"msg":"ready"`) }, "the daemon")
 		for _, prefix := range []string{"unix:", "evensong://unix:"} {
@@ -239,28 +242,17 @@ func TestProgress(t *testing.T) {
 // A daemon that reads its data asks the service manager for more time to start.
 func TestLoadingExtendsStart(t *testing.T) {
 	dir := testcluster.ShortDir(t)
-	said, err := net.ListenPacket("unixgram", filepath.Join(dir, "notify"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer said.Close()
-	t.Setenv("NOTIFY_SOCKET", filepath.Join(dir, "notify"))
-	_ = said.SetReadDeadline(testwait.Deadline())
+	hear := listenAsManager(t)
 	conf := filepath.Join(dir, "spread.conf")
-	if err := os.WriteFile(conf, []byte("Spread_Segment unicast { a 127.0.0.1 }"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }")
 	for _, want := range [][]string{{"READY=1", "STOPPING=1"}, {extendStart, "READY=1", "STOPPING=1"}} {
 		cancel, ended := serveInside(t, io.Discard, "-n", "a", "-c", conf, "--unix-socket", dir+"/s",
 			"--state-dir", dir)
 		var heard []string
-		for b := make([]byte, 100); !slices.Contains(heard, "STOPPING=1"); {
-			n, _, err := said.ReadFrom(b)
-			if err != nil {
-				t.Fatal(err)
-			}
-			heard = append(heard, string(b[:n]))
-			if string(b[:n]) == "READY=1" {
+		for !slices.Contains(heard, "STOPPING=1") {
+			message := hear()
+			heard = append(heard, message)
+			if message == "READY=1" {
 				testwait.Until(t, func() bool {
 					logs, _ := filepath.Glob(filepath.Join(dir, "data", "log-*"))
 					return len(logs) > 0

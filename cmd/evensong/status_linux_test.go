@@ -3,12 +3,10 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -44,18 +42,13 @@ func onTerminal(t *testing.T, args ...string) string {
 // TestStatusOnTerminal: a terminal gets a summary of three real daemons. A pipe and -v get all fields.
 func TestStatusOnTerminal(t *testing.T) {
 	t.Setenv(envRuntimeDir, testcluster.ShortDir(t))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
 	testcluster.Launch(t, exec.Command("evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t))))
 	for _, args := range [][]string{{"status", "--admin", "a"}, {"status", "--all"}} {
 		text := ""
-		for !strings.Contains(text, "; complete at a b c") {
-			if ctx.Err() != nil {
-				t.Fatalf("%v: the data is not complete:\n%s", args, text)
-			}
-			time.Sleep(50 * time.Millisecond)
+		testwait.Until(t, func() bool {
 			text = onTerminal(t, args...)
-		}
+			return strings.Contains(text, "; complete at a b c")
+		}, args, " shows complete data:\n", func() string { return text })
 		t.Log("\n" + text)
 		// On a busy machine, the daemons have stalls to report.
 		if lines := strings.Count(text, "\n"); lines > 10 && !strings.Contains(text, "since start") {
@@ -80,17 +73,11 @@ func TestLongNamesOnTerminal(t *testing.T) {
 	const long = "production-evensong-0"
 	short := config.ShortName(long)
 	t.Setenv(envRuntimeDir, testcluster.ShortDir(t))
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
 	addr := "127.0.0.1:" + strconv.Itoa(testport.Reserve(t))
 	testcluster.Launch(t, exec.Command("evensong", "serve", "--name", long, "--bind", addr, "--listen", addr,
 		"--unix-socket", "none"))
-	for !strings.Contains(onTerminal(t, "members"), long) {
-		if ctx.Err() != nil {
-			t.Fatalf("no long name in\n%s", onTerminal(t, "members"))
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
+	members := func() string { return onTerminal(t, "members") }
+	testwait.Until(t, func() bool { return strings.Contains(members(), long) }, "the long name in\n", members)
 	for _, args := range [][]string{{"members"}, {"status"}, {"status", "--admin", long}, {"events"}} {
 		_, out, _ := evensong(args...)
 		if !strings.Contains(out, short) || strings.Contains(out, long) {
@@ -108,9 +95,7 @@ func TestStatusCheck(t *testing.T) {
 	dir := testcluster.ShortDir(t)
 	t.Setenv(envRuntimeDir, dir)
 	token := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(token, []byte(strings.Repeat("0123456789abcdef", 2)), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, token, strings.Repeat("0123456789abcdef", 2))
 	address := func() string { return "127.0.0.1:" + strconv.Itoa(testport.Reserve(t)) }
 	peers := map[string]string{"a": address(), "b": address()}
 	serve := func(name string, more ...string) {

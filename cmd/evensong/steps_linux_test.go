@@ -3,7 +3,7 @@
 package main
 
 import (
-	"context"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,22 +13,23 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
+	"evensong/internal/testing/testwait"
 )
 
 // openTerminal is a new terminal, from the side of its user and from the side of a program.
 func openTerminal(t *testing.T, columns uint16) (person, program *os.File) {
-	person, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	fd, err := unix.Open("/dev/ptmx", unix.O_RDWR|unix.O_NOCTTY|unix.O_CLOEXEC|unix.O_NONBLOCK, 0)
 	if err != nil {
-		t.Skip("no pseudo terminals: ", err)
+		t.Fatal(err)
 	}
+	person = os.NewFile(uintptr(fd), "keyboard") // it does not block, so its reads can have a deadline
 	t.Cleanup(func() { person.Close() })
-	fd := int(person.Fd())
 	n, err := unix.IoctlGetInt(fd, unix.TIOCGPTN)
 	if err != nil {
 		t.Fatal(err)
@@ -58,8 +59,7 @@ func TestDevKeys(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second)
-		defer cancel()
+		ctx := testwait.Context(t)
 		cmd := exec.CommandContext(ctx, "evensong", "dev", "--port", strconv.Itoa(testport.Reserve(t)))
 		cmd.Env = append(os.Environ(), "TERM=xterm", envRuntimeDir+"="+filepath.Join(testcluster.ShortDir(t), "run"))
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = program, program, program
@@ -67,23 +67,14 @@ func TestDevKeys(t *testing.T) {
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
-		seen := &output{}
-		go func() {
-			b := make([]byte, 4096)
-			for {
-				n, err := person.Read(b)
-				if err != nil {
-					return
-				}
-				_, _ = seen.Write(b[:n])
-			}
-		}()
+		seen := &testtext.Buffer{}
+		go func() { _, _ = io.Copy(seen, person) }() // it fails when the terminal closes
 		for _, row := range []struct{ want, press string }{
 			{"Next: kill c (press k, then c)", "k"},
 			{"kill which daemon? Press a, b, c", "c"},
 			{"Next: start c (press s, then c)", end},
 		} {
-			if !seen.await(ctx, row.want) {
+			if !awaitText(ctx, seen, row.want) {
 				t.Fatalf("no %q in\n%s", row.want, seen.String())
 			}
 			if _, err := person.WriteString(row.press); err != nil {

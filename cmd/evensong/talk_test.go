@@ -4,9 +4,7 @@ package main
 
 import (
 	"context"
-	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -19,23 +17,14 @@ import (
 // TestGroupNames sends requests to two daemons, one of which does not answer.
 func TestGroupNames(t *testing.T) {
 	dir := testcluster.ShortDir(t)
-	ln, err := net.Listen("unix", filepath.Join(dir, "a-4803.admin"))
-	if err != nil {
-		t.Skip("no Unix sockets: ", err)
-	}
-	srv := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	serveAdmin(t, filepath.Join(dir, "a-4803.admin"), func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v1/groups" {
 			t.Errorf("asked for %s", r.URL.Path)
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Write([]byte(`{"total":2,"groups":[{"name":"news"},{"name":"chat"}]}`))
-	})}
-	done := make(chan struct{})
-	go func() { defer close(done); srv.Serve(ln) }()
-	defer func() { srv.Close(); <-done }()
-	if err := os.WriteFile(filepath.Join(dir, "b-4803.admin"), nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	})
+	writeFile(t, filepath.Join(dir, "b-4803.admin"), "")
 	if got := groupNames(context.Background(), dir); !slices.Equal(got, []string{"chat", "news"}) {
 		t.Errorf("%q", got)
 	}

@@ -28,9 +28,7 @@ func TestTLSFlags(t *testing.T) {
 	pair := ca.Sign(nil)
 	ca.Named("alice").Files(t, dir, "alice")
 	testcert.New(t).Named("mallory").Files(t, dir, "mallory")
-	if err := os.WriteFile(dir+"/text", []byte("no PEM\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, dir+"/text", "no PEM\n")
 	secure := &tls.Config{Certificates: []tls.Certificate{pair.TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert}
 	addr := testdaemon.Listening(t, daemon.Config{
 		TLS: secure, TLSRequired: true, AccessRules: "allow open cert=alice\ndeny open",
