@@ -20,6 +20,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/packet"
+	"evensong/internal/testing/testwire"
 )
 
 // usage has the system resources of a daemon's process.
@@ -79,8 +80,7 @@ func TestManyClientsComeAndGo(t *testing.T) {
 	all.Wait()
 	c.settled(60 * time.Second)
 	samples{time.Since(begin)}.report(t, fmt.Sprintf("%d clients, %d joins, %d leaves, %d messages", clients, clients*(rounds+1), clients*rounds, 2*clients*rounds), 0)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 	t.Log(c.daemons[0].usage())
 }
 
@@ -88,68 +88,22 @@ func TestManyClientsComeAndGo(t *testing.T) {
 type session struct {
 	nc      net.Conn
 	private string
-	rest    []byte
 }
 
-// dialRaw does the handshake by hand.
-func dialRaw(network, address, user string) (*session, error) {
-	nc, err := net.Dial(network, address)
+// newSession does the handshake on a connection.
+func newSession(t *testing.T, nc net.Conn, user string) *session {
+	t.Helper()
+	private, err := testwire.Handshake(nc, user)
 	if err != nil {
-		return nil, err
+		t.Fatalf("handshake of %s: %v", user, err)
 	}
-	s := &session{nc: nc}
-	if err := s.handshake(user); err != nil {
-		nc.Close()
-		return nil, fmt.Errorf("handshake of %s: %w", user, err)
-	}
-	return s, nil
-}
-
-func (s *session) handshake(user string) error {
-	hello := frame.Connect{Version: frame.Ours, Flags: frame.FlagMembership, User: user}
-	if _, err := s.nc.Write(hello.Append(nil)); err != nil {
-		return err
-	}
-	if err := s.expect(func(b []byte) (n int, code frame.Code) { _, n, code = frame.ParseAuthList(b); return }); err != nil {
-		return err
-	}
-	choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-	if err != nil {
-		return err
-	}
-	if _, err := s.nc.Write(choice); err != nil {
-		return err
-	}
-	return s.expect(func(b []byte) (n int, code frame.Code) {
-		_, s.private, n, code = frame.ParseAccept(b, frame.Ours)
-		return
-	})
-}
-
-func (s *session) expect(parse func([]byte) (int, frame.Code)) error {
-	buf := make([]byte, 512)
-	for {
-		n, code := parse(s.rest)
-		if code != 0 {
-			return code
-		}
-		if n > 0 {
-			s.rest = s.rest[n:]
-			return nil
-		}
-		got, err := s.nc.Read(buf)
-		s.rest = append(s.rest, buf[:got]...)
-		if got == 0 && err != nil {
-			return err
-		}
-	}
+	return &session{nc, private}
 }
 
 // views reads everything and calls f with the number of members of every view, until the end of the connection.
 func (s *session) views(f func(members int)) error {
 	buf := make([]byte, 64<<10)
-	have := copy(buf, s.rest)
-	skip := 0
+	have, skip := 0, 0
 	for {
 		at := min(skip, have)
 		skip -= at
@@ -185,12 +139,12 @@ func TestLargeGroup(t *testing.T) {
 		sessions := make([]*session, clients)
 		begin := time.Now()
 		for i := range sessions {
-			s, err := dialRaw("unix", d.socket(), "m"+strconv.Itoa(i))
+			nc, err := net.Dial("unix", d.socket())
 			if err != nil {
 				t.Fatal(err)
 			}
-			defer s.nc.Close()
-			sessions[i] = s
+			defer nc.Close()
+			sessions[i] = newSession(t, nc, "m"+strconv.Itoa(i))
 		}
 		connected := time.Since(begin)
 		var views, full, lost atomic.Int64
@@ -326,21 +280,16 @@ func garbageRun(t *testing.T) (trouble, stalls []string) {
 	}
 	g.hangUp()
 	var after usage
-	for deadline := time.Now().Add(15 * time.Second); ; time.Sleep(20 * time.Millisecond) {
-		if after = d.usage(); after.files <= before.files {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Errorf("descriptors are left: %v before, %v after", before, after)
-			break
-		}
-	}
+	c.within(15*time.Second, 20*time.Millisecond, func() string {
+		after = d.usage()
+		left := fmt.Sprintf("descriptors are left: %v before, %v after", before, after)
+		return unless(after.files <= before.files, left)
+	})
 	t.Logf("after: %v", after)
 	if after.threads > before.threads+4 {
 		t.Errorf("threads are left: %v before, %v after", before, after)
 	}
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 	return trouble, c.stalls(begun)
 }
 
@@ -371,11 +320,8 @@ func (g *garbage) door(i int) net.Conn {
 // guest is a correct session, until it sends false data.
 func (g *garbage) guest(i int) *session {
 	g.t.Helper()
-	s := &session{nc: g.door(i)}
-	if err := s.handshake(fmt.Sprintf("g%d", len(g.open))); err != nil {
-		g.t.Fatal(err)
-	}
-	return s
+	nc := g.door(i)
+	return newSession(g.t, nc, fmt.Sprintf("g%d", len(g.open)))
 }
 
 func (g *garbage) hangUp() {

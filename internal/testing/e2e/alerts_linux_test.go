@@ -5,7 +5,6 @@ package e2e
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -14,7 +13,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -170,10 +168,7 @@ func TestAlerts(t *testing.T) {
 
 	minority.daemons[1].kill()
 	minority.daemons[2].kill()
-	filler := filepath.Join(disks.daemons[0].path(".state"), "other")
-	if err := os.WriteFile(filler, make([]byte, 32<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-		t.Fatal(err)
-	}
+	disks.daemons[0].fillDisk(32 << 20)
 	damageLog(disks.daemons[1]) // it copies the data from the others
 	damageLog(lone.daemons[0])  // it has no others
 	for _, d := range healthy.daemons {

@@ -75,8 +75,7 @@ func failure(t *testing.T, c *cluster, what string, bar time.Duration, fault, re
 		return []time.Duration{view, flow}
 	})
 	back.report(t, what+": all together again after its end", 0)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }
 
 func TestCrash(t *testing.T) {
@@ -127,8 +126,7 @@ func TestMerge(t *testing.T) {
 		c.settled(20 * time.Second)
 		return []time.Duration{view, flow}
 	})
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }
 
 // Five daemons are started at once; their clients connect as soon as they can.
@@ -146,12 +144,9 @@ func TestColdStart(t *testing.T) {
 		p.want = want
 		c.probe.Store(p)
 		begin := time.Now()
-		for _, d := range c.daemons {
-			d.start()
-		}
+		c.start(c.daemons...)
 		view, flow := p.wait(c, begin, 20*time.Second)
-		c.quiesce(20 * time.Second)
-		c.judge(true)
+		c.judge(20 * time.Second)
 		return []time.Duration{view, flow}
 	})
 }
@@ -231,6 +226,5 @@ func TestCalmBesideBusyLoops(t *testing.T) {
 	for _, l := range loops {
 		l.Kill()
 	}
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

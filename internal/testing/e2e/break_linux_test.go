@@ -21,15 +21,7 @@ func (o *operator) holdLock(d *daemon, bin, name string) *exec.Cmd {
 	job := exec.CommandContext(o.ctx, bin, "lock", "-s", "unix:"+d.socket(), name, "--",
 		"sh", "-c", script, filepath.Join(o.dir, name))
 	job.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
-	out, err := job.StdoutPipe()
-	if err == nil {
-		err = job.Start()
-	}
-	if err != nil {
-		o.t.Fatal(err)
-	}
-	o.t.Cleanup(func() { _ = job.Wait() }) // the context has killed it
-	if _, err := out.Read(make([]byte, 1)); err != nil {
+	if _, err := o.spawn(job).out.ReadByte(); err != nil {
 		o.t.Fatal("the job did not start: ", err)
 	}
 	return job

@@ -6,7 +6,6 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -55,7 +54,7 @@ func TestCausesTold(t *testing.T) {
 	}{
 		{"kill -9", lost.kill, "member stopped responding (" + lost.name + ")", []client.View{{Cause: client.CausedByNetwork, Detail: client.DetailVanished}}},
 		// The sessions of a daemon that stops end first, unless the ring is so slow that it cannot wait for that.
-		{"SIGTERM", func() { lost.signal(syscall.SIGTERM); lost.await() }, "member shut down (" + lost.name + ")", []client.View{
+		{"SIGTERM", lost.stop, "member shut down (" + lost.name + ")", []client.View{
 			{Cause: client.CausedByDisconnect, Detail: client.DetailShutdown}, {Cause: client.CausedByNetwork, Detail: client.DetailGoodbye}}},
 	} {
 		watch(lost)
@@ -72,11 +71,7 @@ func TestCausesTold(t *testing.T) {
 		for _, d := range stay {
 			var last logLine
 			c.until(d.name+" without "+lost.name, func() bool {
-				for _, l := range logLines(d.log()) {
-					if l.Msg == "membership changed" {
-						last = l
-					}
-				}
+				last = d.membership()
 				return !strings.Contains(last.Members, lost.name)
 			})
 			if last.Reason != e.reason {
@@ -86,6 +81,5 @@ func TestCausesTold(t *testing.T) {
 		lost.start()
 		c.settled(20 * time.Second)
 	}
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

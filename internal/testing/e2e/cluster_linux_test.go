@@ -7,8 +7,10 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -238,9 +240,7 @@ func (d *daemon) await() {
 // started starts all daemons and gives each one client that is a member of room. It waits for the common view.
 func (c *cluster) started() {
 	c.t.Helper()
-	for _, d := range c.daemons {
-		d.start()
-	}
+	c.start(c.daemons...)
 	for i, d := range c.daemons {
 		if len(c.members) <= i {
 			c.addMember(d, "c"+strconv.Itoa(i+1), room)
@@ -259,20 +259,43 @@ func (c *cluster) alive() {
 	}
 }
 
+// within waits until complaint returns no text, and returns the time of the wait. It pauses between two calls.
+func (c *cluster) within(limit, pause time.Duration, complaint func() string) time.Duration {
+	c.t.Helper()
+	begin := time.Now()
+	for why := complaint(); why != ""; why = complaint() {
+		if time.Since(begin) > limit {
+			c.fatalf("after %v: %s", limit, why)
+		}
+		time.Sleep(pause)
+	}
+	return time.Since(begin)
+}
+
+// eventually waits for a minute until complaint returns no text.
+func (c *cluster) eventually(complaint func() string) {
+	c.t.Helper()
+	c.within(time.Minute, 20*time.Millisecond, complaint)
+}
+
+// until waits for 20 s until something is so.
+func (c *cluster) until(what string, ok func() bool) {
+	c.t.Helper()
+	c.within(20*time.Second, 5*time.Millisecond, func() string { return unless(ok(), "waited in vain: "+what) })
+}
+
+// unless returns the complaint if a condition does not hold.
+func unless(ok bool, complaint string) string {
+	if ok {
+		return ""
+	}
+	return complaint
+}
+
 // settled waits until every client is connected and every view has its final members. It returns the time of the wait.
 func (c *cluster) settled(limit time.Duration) time.Duration {
 	c.t.Helper()
-	begin := time.Now()
-	for why := ""; ; time.Sleep(2 * time.Millisecond) {
-		if why = c.unsettled(); why == "" {
-			return time.Since(begin)
-		}
-		if time.Since(begin) > limit {
-			c.alive()
-			c.logTails()
-			c.t.Fatalf("not settled after %v: %s", limit, why)
-		}
-	}
+	return c.within(limit, 2*time.Millisecond, c.unsettled)
 }
 
 // unsettled describes the missing conditions, or returns an empty text.
@@ -300,12 +323,19 @@ func (c *cluster) unsettled() string {
 	return ""
 }
 
-// judge checks the clients' records against the guarantees. With quiet, the clients have been settled for so long that
-// nothing may be missing.
-func (c *cluster) judge(quiet bool) {
+// judge lets the clients finish: everything settled, all messages received, and 300 ms without events. Then it checks
+// their records against the guarantees, and nothing may be missing.
+func (c *cluster) judge(limit time.Duration) {
 	c.t.Helper()
+	c.settled(limit)
+	if in := c.in(room); len(in) > 0 {
+		c.flow(in, 10*time.Second)
+	}
+	for n := -1; n != c.history.len(); time.Sleep(300 * time.Millisecond) {
+		n = c.history.len()
+	}
 	c.alive()
-	h := &check.History{Records: c.history.copy(), Quiescent: quiet, Volatile: map[string]bool{"*": true},
+	h := &check.History{Records: c.history.copy(), Quiescent: true, Volatile: map[string]bool{"*": true},
 		TokenTimeout: int64(tokenTimeout), MaxGroupName: 31}
 	rep := check.Check(h)
 	if len(rep.Untested()) > 0 {
@@ -316,18 +346,6 @@ func (c *cluster) judge(quiet bool) {
 		for i := range v.Window {
 			c.t.Logf("    %s", line(&v.Window[i]))
 		}
-	}
-}
-
-// quiesce lets clients finish: everything settled, all messages received, and half a second without events.
-func (c *cluster) quiesce(limit time.Duration) {
-	c.t.Helper()
-	c.settled(limit)
-	if in := c.in(room); len(in) > 0 {
-		c.flow(in, 10*time.Second)
-	}
-	for n := -1; n != c.history.len(); time.Sleep(300 * time.Millisecond) {
-		n = c.history.len()
 	}
 }
 
@@ -369,6 +387,24 @@ func (d *daemon) installed(since time.Time) (n int, last time.Time) {
 		}
 	}
 	return n, last
+}
+
+// membership returns the daemon's last log line about a new membership, or an empty one.
+func (d *daemon) membership() logLine {
+	for _, l := range slices.Backward(logLines(d.log())) {
+		if l.Msg == "membership changed" {
+			return l
+		}
+	}
+	return logLine{}
+}
+
+// wantCalm checks that no daemon has changed its membership after a time, unless a daemon was not scheduled.
+func (c *cluster) wantCalm(since time.Time) {
+	c.t.Helper()
+	if n := c.viewChanges(since); n > 0 && len(c.stalls(since)) == 0 {
+		c.fatalf("a daemon has installed %d configurations", n)
+	}
 }
 
 type logLine struct {
@@ -421,6 +457,57 @@ func (d *daemon) processor() (ran, waited time.Duration) {
 func (c *cluster) logTails() {
 	c.t.Helper()
 	for _, d := range c.daemons {
-		c.t.Logf("end of the log of %s:\n%s", d.name, d.proc.Tail())
+		c.t.Logf("end of the log of %s (running: %t):\n%s", d.name, d.running(), d.proc.Tail())
 	}
+}
+
+// fatalf ends the test, and shows the logs.
+func (c *cluster) fatalf(format string, args ...any) {
+	c.t.Helper()
+	c.logTails()
+	c.t.Fatalf(format, args...)
+}
+
+// stop ends some daemons in order, all at once.
+func (c *cluster) stop(daemons ...*daemon) {
+	c.t.Helper()
+	for _, d := range daemons {
+		d.signal(syscall.SIGTERM)
+	}
+	for _, d := range daemons {
+		d.await()
+	}
+}
+
+// start starts those of some daemons that do not run.
+func (c *cluster) start(daemons ...*daemon) {
+	c.t.Helper()
+	for _, d := range daemons {
+		d.start()
+	}
+}
+
+// A child is a program whose standard input and output are pipes of the test.
+type child struct {
+	*testcluster.Process // its log has the standard error
+	in                   *os.File
+	out                  *bufio.Reader
+}
+
+// spawn starts a child that ends with the test at the latest.
+func (c *cluster) spawn(cmd *exec.Cmd) *child {
+	c.t.Helper()
+	stdin, in, inErr := os.Pipe()
+	out, stdout, outErr := os.Pipe()
+	if err := errors.Join(inErr, outErr); err != nil {
+		c.t.Fatal(err)
+	}
+	defer stdin.Close()
+	defer stdout.Close()
+	c.t.Cleanup(func() {
+		in.Close()
+		out.Close()
+	})
+	cmd.Stdin, cmd.Stdout = stdin, stdout
+	return &child{testcluster.Launch(c.t, cmd), in, bufio.NewReader(out)}
 }

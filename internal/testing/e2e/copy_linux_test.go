@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/shares"
 )
@@ -105,7 +104,6 @@ type copiers struct {
 	*keepers
 	size    int
 	writers *writers
-	admins  []*admin.Client // by daemon
 
 	flapper  *daemon
 	nextFlap time.Time // zero: the membership is calm
@@ -118,11 +116,6 @@ func newCopiers(t *testing.T, voters, nonVoters, withWriters int) *copiers {
 	c := &copiers{keepers: newKeepers(t, voters+nonVoters), size: 1e6 * number(t, "EVENSONG_E2E_COPY_MB", 24)}
 	c.nonVoters = nonVoters
 	c.flapper = c.daemons[len(c.daemons)-1]
-	for _, d := range c.daemons {
-		a := admin.NewClient(d.path(".admin"), admin.DialOptions{})
-		t.Cleanup(a.Close)
-		c.admins = append(c.admins, a)
-	}
 	c.begin()
 	c.writers = c.addWriters(c.size, c.daemons[:withWriters])
 	c.awaitAll()
@@ -161,9 +154,7 @@ func (c *copiers) await(complaint func() string) {
 
 func (c *copiers) awaitAll() {
 	c.t.Helper()
-	for _, d := range c.daemons {
-		d.start()
-	}
+	c.start(c.daemons...)
 	for _, d := range c.daemons {
 		c.await(func() string { return c.lacks(d) })
 	}
@@ -171,7 +162,7 @@ func (c *copiers) awaitAll() {
 
 // lacks says why a daemon is not complete, or returns an empty text.
 func (c *copiers) lacks(d *daemon) string {
-	s, err := c.admins[d.i].Status(c.t.Context())
+	s, err := d.report()
 	incomplete := slices.ContainsFunc(s.Data.Voters, func(v api.DataVoter) bool {
 		return v.Name == d.name && !v.Complete
 	})
@@ -247,7 +238,7 @@ func (c *copiers) beginCopy(receiver *daemon) (begin time.Time, donor *daemon) {
 // status returns the status of a daemon that is known to answer.
 func (c *copiers) status(d *daemon) api.Status {
 	c.t.Helper()
-	s, err := c.admins[d.i].Status(c.t.Context())
+	s, err := d.report()
 	if err != nil {
 		c.fatalf("the status of %s: %v", d.name, err)
 	}

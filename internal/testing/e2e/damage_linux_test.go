@@ -206,9 +206,7 @@ func (k *keepers) loseLogs(r *rand.Rand, damaged int) {
 		}
 	}
 	for range 2 {
-		for _, d := range k.daemons {
-			d.start()
-		}
+		k.start(k.daemons...)
 		k.eventually(func() string {
 			// Only when all daemons have compared their data can an operator choose a copy.
 			out := k.daemons[0].tool("data", "recover")

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -24,36 +25,26 @@ func TestAllDaemonsKilled(t *testing.T) {
 
 func killAll(t *testing.T, durability string) {
 	c := newCluster(t, 3)
-	sockets := ""
 	for _, d := range c.daemons {
 		d.env = []string{"EVENSONG_DATA_VOTERS=d1,d2,d3", "EVENSONG_DATA_DURABILITY=" + durability}
-		sockets += ",unix:" + d.socket()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	open := func() *replicated.Space {
-		begin := time.Now()
-		for {
+	open := func() (s *replicated.Space) {
+		c.within(30*time.Second, 10*time.Millisecond, func() string {
 			one, end := context.WithTimeout(ctx, 30*time.Second)
-			s, err := replicated.Open(one, sockets[1:], "kills")
-			end()
-			if err == nil {
-				return s
-			}
-			if time.Since(begin) > 30*time.Second {
-				c.logTails()
-				t.Fatal(err)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
+			defer end()
+			var err error
+			s, err = replicated.Open(one, sockets(c.daemons, 0), "kills")
+			return unless(err == nil, fmt.Sprint(err))
+		})
+		return s
 	}
 	cycles := number(t, "EVENSONG_E2E_CYCLES", 5)
 	var acked, unknown atomic.Int64
 	var slowest time.Duration
 	for range cycles {
-		for _, d := range c.daemons {
-			d.start()
-		}
+		c.start(c.daemons...)
 		begin := time.Now()
 		s := open()
 		n, err := s.Counter("n").Get(ctx)

@@ -136,17 +136,6 @@ func (s *installation) observe() map[string]string {
 	return got
 }
 
-// dialer opens connections from a host.
-func (s *installation) dialer(host int) client.DialFunc {
-	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
-		err = testcluster.Inside(s.net.ns(host), func() (err error) {
-			conn, err = new(net.Dialer).DialContext(ctx, network, address)
-			return err
-		})
-		return conn, err
-	}
-}
-
 func (s *installation) socket() string {
 	return "evensong://unix:" + filepath.Join(s.daemons[firstHost].root, "tmp/4803")
 }
@@ -158,7 +147,7 @@ var (
 
 // ask returns the outcome of a request; empty: there is no connection. A request must not stay without an answer.
 func (s *installation) ask(r datajson.Request, host int, address string, options ...client.Option) string {
-	conn, err := client.Dial(s.t.Context(), address, append(options, client.WithDialFunc(s.dialer(host)))...)
+	conn, err := client.Dial(s.t.Context(), address, append(options, client.WithDialFunc(s.net.dialer(host)))...)
 	if err != nil {
 		return ""
 	}
@@ -190,7 +179,7 @@ func (s *installation) rights(host int, address string, options ...client.Option
 func (s *installation) joinsGroup(host int, address string, options ...client.Option) bool {
 	ctx, cancel := context.WithTimeout(s.t.Context(), 20*time.Second)
 	defer cancel()
-	conn, err := client.Dial(ctx, address, append(options, client.WithDialFunc(s.dialer(host)))...)
+	conn, err := client.Dial(ctx, address, append(options, client.WithDialFunc(s.net.dialer(host)))...)
 	if err != nil {
 		return false
 	}
@@ -205,10 +194,7 @@ func (s *installation) joinsGroup(host int, address string, options ...client.Op
 
 // etcdRights returns the cell of the stranger at etcd's port.
 func (s *installation) etcdRights() string {
-	web := http.Client{
-		Timeout:   20 * time.Second,
-		Transport: &http.Transport{DialContext: s.dialer(strangerHost), DisableKeepAlives: true},
-	}
+	web := s.net.web(strangerHost, 20*time.Second)
 	succeeds := func(call string) bool {
 		url := fmt.Sprintf("http://%s:2379/v3/kv/%s", s.net.addr(firstHost), call)
 		answer, err := web.Post(url, "application/json", strings.NewReader(`{"key":"aw=="}`))
@@ -268,12 +254,7 @@ func (s *installation) receivesDatagrams() bool {
 // restart stops all daemons in order, starts the cluster again, and returns the fate of the writes.
 func (s *installation) restart(rights string) string {
 	running := slices.DeleteFunc(slices.Clone(s.daemons), func(d *daemon) bool { return !d.running() })
-	for _, d := range running {
-		d.signal(syscall.SIGTERM)
-	}
-	for _, d := range running {
-		d.await()
-	}
+	s.stop(running...)
 	s.start()
 	switch {
 	case s.ask(readNote, firstHost, s.socket()) == datajson.Done:

@@ -164,9 +164,7 @@ func TestDisksFilledByOthers(t *testing.T) {
 	k := smallDisks(t, 3)
 	k.add(k.daemons[0], 1)
 	for _, d := range k.daemons {
-		if err := os.WriteFile(filepath.Join(d.path(".state"), "other"), make([]byte, 32<<20), 0o600); !errors.Is(err, syscall.ENOSPC) {
-			t.Fatal(err)
-		}
+		d.fillDisk(32 << 20)
 	}
 	k.worksWhileFull()
 	if n := k.fill(1); n > 0 {
@@ -188,10 +186,7 @@ func TestOneDiskTooSmall(t *testing.T) {
 		k.fatalf("the daemons have taken only %d values", n)
 	}
 	k.eventually(func() string {
-		if !k.daemons[0].said("cannot write replicated data") {
-			return "the small disk is not full"
-		}
-		return ""
+		return unless(k.daemons[0].said("cannot write replicated data"), "the small disk is not full")
 	})
 	k.remove(5, 45)
 	k.awaitRoom()
@@ -200,4 +195,13 @@ func TestOneDiskTooSmall(t *testing.T) {
 	k.daemons[2].start()
 	k.whole()
 	k.restartAll()
+}
+
+// fillDisk lets another program take the last byte of the daemon's disk, which has so many bytes.
+func (d *daemon) fillDisk(size int) {
+	d.c.t.Helper()
+	err := os.WriteFile(filepath.Join(d.path(".state"), "other"), make([]byte, size), 0o600)
+	if !errors.Is(err, syscall.ENOSPC) {
+		d.c.t.Fatal("the disk is not full: ", err)
+	}
 }

@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bufio"
 	"fmt"
 	"io"
 	"os"
@@ -51,7 +50,7 @@ func TestLargestRequestsOfEtcd(t *testing.T) {
 		o.callEtcd(d, "kv/put", map[string]any{"key": []byte(key), "value": []byte(value)})
 	}
 	const length = data.MaxLargeValue - 100
-	var outputs []*bufio.Reader
+	var outputs []func() string
 	for i, p := range programs {
 		outputs = append(outputs, o.startReader(o.daemons[i%3], fmt.Sprint("lock", i), p[0], p[1:]))
 	}
@@ -65,18 +64,13 @@ func TestLargestRequestsOfEtcd(t *testing.T) {
 	o.callEtcd(c, "kv/txn", map[string]any{"success": ops})
 	put(a, "over", 0)
 	for i, p := range programs {
-		changed, _ := io.ReadAll(outputs[i])
-		copied, _ := io.ReadAll(o.startReader(a, "late", p[0], p[1:])) // its first copy has the value
-		if string(changed) != fmt.Sprintln(length) || string(copied) != fmt.Sprintln(length) {
+		changed := outputs[i]()
+		copied := o.startReader(a, "late", p[0], p[1:])() // its first copy has the value
+		if changed != fmt.Sprintln(length) || copied != fmt.Sprintln(length) {
 			t.Errorf("%s %s ends with %q, and then with %q", p[0], p[1], changed, copied)
 		}
 	}
-	for _, d := range o.daemons {
-		n, _ := d.installed(began)
-		if n > 0 && len(o.stalls(began)) == 0 {
-			t.Errorf("%s has installed %d configurations", d.name, n)
-		}
-	}
+	o.wantCalm(began)
 
 	o.stop(c)
 	o.move(c, ".state", ".lost")
@@ -92,28 +86,20 @@ func TestLargestRequestsOfEtcd(t *testing.T) {
 	}
 }
 
-// startReader starts a command like testdata/largereader, and returns its output and errors after "ready".
-func (o *operator) startReader(d *daemon, lock, pythonPath string, command []string) *bufio.Reader {
+// startReader starts a command like testdata/largereader, and waits for "ready". rest waits for its end, and
+// returns its further output and its errors.
+func (o *operator) startReader(d *daemon, lock, pythonPath string, command []string) (rest func() string) {
 	o.t.Helper()
 	cmd := exec.CommandContext(o.ctx, command[0], append(command[1:], fmt.Sprint(d.addr(), ":", d.port), lock)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH="+pythonPath, "PYTHONDONTWRITEBYTECODE=1")
-	pipe, err := cmd.StdoutPipe()
-	cmd.Stderr = cmd.Stdout
-	if err == nil {
-		err = cmd.Start()
+	p := o.spawn(cmd)
+	rest = func() string {
+		out, _ := io.ReadAll(p.out) // the caller compares it
+		<-p.Ended
+		return string(out) + p.Output()
 	}
-	if err != nil {
-		o.t.Fatal(err)
+	if line, err := p.out.ReadString('\n'); line != "ready\n" {
+		o.fatalf("%s %s says %s%s (%v)", pythonPath, command[0], line, rest(), err)
 	}
-	o.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
-	out := bufio.NewReader(pipe)
-	line, _ := out.ReadString('\n')
-	if line != "ready\n" {
-		rest, _ := io.ReadAll(out)
-		o.fatalf("%s %s says %s%s", pythonPath, command[0], line, rest)
-	}
-	return out
+	return rest
 }

@@ -113,19 +113,7 @@ func (c *cluster) someFault(r *rand.Rand, i int) fault {
 	case 5:
 		return fault{fmt.Sprintf("cut %s to %s", d.name, c.daemons[other].name), func() { c.net.cut(i, other) }, func() { c.net.mend(i, other) }}
 	case 6:
-		return fault{"cut all to " + d.name, func() {
-			for k := range c.daemons {
-				if k != i {
-					c.net.cut(k, i)
-				}
-			}
-		}, func() {
-			for k := range c.daemons {
-				if k != i {
-					c.net.mend(k, i)
-				}
-			}
-		}}
+		return c.deaf(i, false)
 	case 7:
 		return fault{fmt.Sprintf("split %s %s from the others", d.name, c.daemons[other].name), func() { c.net.split(i, other) }, func() { c.net.split() }}
 	default:
@@ -212,8 +200,7 @@ func randomFaults(t *testing.T, seed uint64, cycles int) (settle samples, record
 		t.Logf("%3d: %s for %v, settled after %v", cycle, strings.Join(texts, ", "), hold.Round(time.Millisecond), took.Round(time.Millisecond))
 	}
 	halt()
-	c.quiesce(30 * time.Second)
-	c.judge(true)
+	c.judge(30 * time.Second)
 	return settle, c.history.len()
 }
 
@@ -224,34 +211,29 @@ func word(s string) string { w, _, _ := strings.Cut(s, " "); return w }
 // and leave.
 func (c *cluster) connected(limit time.Duration) time.Duration {
 	c.t.Helper()
-	begin := time.Now()
-	for {
-		why := ""
-		var truth []string
+	return c.within(limit, 2*time.Millisecond, func() string {
 		in := c.in(room)
-		for _, m := range in {
-			name, _ := m.state()
-			truth = append(truth, name)
-		}
-		slices.Sort(truth)
 		if len(in) < len(c.daemons) {
-			why = fmt.Sprintf("%d of %d clients are connected", len(in), len(c.daemons))
+			return fmt.Sprintf("%d of %d clients are connected", len(in), len(c.daemons))
 		}
-		for _, m := range in {
-			if s := m.sees(room, truth); s != "" {
-				why = s
-			}
-		}
-		if why == "" {
-			return time.Since(begin)
-		}
-		if time.Since(begin) > limit {
-			c.alive()
-			c.logTails()
-			c.t.Fatalf("not together after %v: %s", limit, why)
-		}
-		time.Sleep(2 * time.Millisecond)
+		return apart(in)
+	})
+}
+
+// apart describes a view of room that does not have exactly these members, at one of them.
+func apart(members []*member) string {
+	var truth []string
+	for _, m := range members {
+		name, _ := m.state()
+		truth = append(truth, name)
 	}
+	slices.Sort(truth)
+	for _, m := range members {
+		if why := m.sees(room, truth); why != "" {
+			return why
+		}
+	}
+	return ""
 }
 
 // Lasting partitions of any kind: the daemons must settle, and come together at the end. LIVE-5.
@@ -261,31 +243,12 @@ func TestLastingCuts(t *testing.T) {
 	c := newCluster(t, 5)
 	c.started()
 	n := c.net
-	cases := []struct {
-		name       string
-		begin, end func()
-	}{
+	cases := []fault{
 		{"one-way cut from the representative", func() { n.cut(0, 2) }, func() { n.mend(0, 2) }},
 		{"one-way cut to the representative", func() { n.cut(3, 0) }, func() { n.mend(3, 0) }},
 		{"two that are strangers", func() { n.strangers(true, 1, 3) }, func() { n.strangers(false, 1, 3) }},
-		{"one that hears nobody", func() {
-			for k := range 4 {
-				n.cut(k, 4)
-			}
-		}, func() {
-			for k := range 4 {
-				n.mend(k, 4)
-			}
-		}},
-		{"one that nobody hears", func() {
-			for k := 1; k < 5; k++ {
-				n.cut(0, k)
-			}
-		}, func() {
-			for k := 1; k < 5; k++ {
-				n.mend(0, k)
-			}
-		}},
+		c.deaf(4, false),
+		c.deaf(0, true),
 	}
 	const stay = 8 * time.Second
 	for _, cut := range cases {
@@ -297,7 +260,8 @@ func TestLastingCuts(t *testing.T) {
 		for _, d := range c.daemons {
 			count, last := d.installed(begin)
 			if count > 2*len(c.daemons) {
-				t.Errorf("%s: %s installed %d configurations; LIVE-5 allows %d", cut.name, d.name, count, 2*len(c.daemons))
+				t.Errorf("%s: %s installed %d configurations; LIVE-5 allows %d",
+					cut.text, d.name, count, 2*len(c.daemons))
 			}
 			if count > 0 {
 				settled = max(settled, last.Sub(begin))
@@ -305,13 +269,29 @@ func TestLastingCuts(t *testing.T) {
 		}
 		if settled > stay*3/4 {
 			t.Logf("stalls: %v", c.stalls(begin))
-			t.Errorf("%s: configurations still change %v after the cut", cut.name, settled)
+			t.Errorf("%s: configurations still change %v after the cut", cut.text, settled)
 		}
-		samples{settled}.report(t, cut.name+": last configuration", 0)
+		samples{settled}.report(t, cut.text+": last configuration", 0)
 		cut.end()
-		samples{c.connected(20 * time.Second)}.report(t, cut.name+": together after its end", 0)
+		samples{c.connected(20 * time.Second)}.report(t, cut.text+": together after its end", 0)
 		w.stop()
 	}
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
+}
+
+// deaf is the fault of a daemon that hears no other one. With mute, no other one hears it instead.
+func (c *cluster) deaf(i int, mute bool) fault {
+	each := func(change func(from, to int)) {
+		for k := range c.daemons {
+			switch {
+			case k == i:
+			case mute:
+				change(i, k)
+			default:
+				change(k, i)
+			}
+		}
+	}
+	text := map[bool]string{false: "cut all to ", true: "cut all from "}[mute] + c.daemons[i].name
+	return fault{text, func() { each(c.net.cut) }, func() { each(c.net.mend) }}
 }

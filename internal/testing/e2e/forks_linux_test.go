@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"evensong/internal/admin"
 	"evensong/internal/testing/testrelease"
 	"evensong/replicated"
 )
@@ -48,15 +47,7 @@ func restoreDirectory(t *testing.T, o *operator) {
 	o.start(a, c)
 	o.until(a, "", "kv put orders/1 paid")
 	before := o.token(a)
-	s, err := replicated.Open(o.ctx, "unix:"+c.socket(), "main")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	orders, err := replicated.OpenMap[string](o.ctx, s, "orders")
-	if err != nil {
-		t.Fatal(err)
-	}
+	orders := openMap[string](o.ctx, t, o.open(o.ctx, "unix:"+c.socket(), "main"), "orders")
 	o.stop(a, c)
 
 	o.move(a, ".backup", ".state")
@@ -79,7 +70,7 @@ func restoreDirectory(t *testing.T, o *operator) {
 	o.start(c)
 	o.until(c, "evensong data acknowledge", "status")
 	o.until(a, "evensong data acknowledge", "doctor")
-	status, err := admin.NewClient(c.path(".admin"), admin.DialOptions{}).Status(o.ctx)
+	status, err := c.report()
 	if err != nil || len(status.Data.Notices) != 1 {
 		t.Fatalf("the notices after a restart: %+v, %v", status.Data.Notices, err)
 	}
@@ -173,15 +164,9 @@ func TestLoneVoterLosesItsEnd(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t, 1, "")
 	a := o.daemons[0]
-	s, err := replicated.Open(o.ctx, "unix:"+a.socket(), "main")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	orders, err := replicated.OpenMap[string](o.ctx, s, "orders")
-	if err == nil {
-		err = orders.Put(o.ctx, "1", "paid")
-	}
+	s := o.open(o.ctx, "unix:"+a.socket(), "main")
+	orders := openMap[string](o.ctx, t, s, "orders")
+	err := orders.Put(o.ctx, "1", "paid")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,9 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -56,15 +54,8 @@ func (v loneVoter) output(program string, args ...string) string {
 
 // cache opens a map. The caller closes the space.
 func (v loneVoter) cache() (*replicated.Space, *replicated.Map[string]) {
-	s, err := replicated.Open(v.t.Context(), "unix:"+v.socket(), "main")
-	if err != nil {
-		v.t.Fatal(err)
-	}
-	m, err := replicated.OpenMap[string](v.t.Context(), s, "cache")
-	if err != nil {
-		v.t.Fatal(err)
-	}
-	return s, m
+	s := v.c.open(v.t.Context(), "unix:"+v.socket(), "main")
+	return s, openMap[string](v.t.Context(), v.t, s, "cache")
 }
 
 // contents returns the files of the data directory, and their size.
@@ -88,21 +79,12 @@ func TestFullAtEachDoor(t *testing.T) {
 			size /= 2
 		}
 	}
-	admin := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", v.path(".admin"))
-	}}}
-	request, _ := http.NewRequest(http.MethodPut, "http://localhost/v1/kv/other/m/k", strings.NewReader("1"))
-	response, err := admin.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body)
+	_, body := v.request(http.MethodPut, "/v1/kv/other/m/k", "1")
 	const refusal = "all spaces together have reached DataLimit (1 MiB)"
 	const script = "import evensong, os\nwith evensong.Space(os.environ['EVENSONG_SERVER']) as s, s.lock('l'):\n"
 	type door struct{ name, got, want string }
 	doors := []door{
-		{"HTTP", string(body), refusal},
+		{"HTTP", body, refusal},
 		{"kv", v.output(setup.binary, "kv", "put", "m/k", "1"), refusal},
 		{"lock", v.output(setup.binary, "lock", "l", "--", "expr", "6", "*", "7"), "42"},
 		{"elect", v.output(setup.binary, "elect", "l", "--", "expr", "6", "*", "7"), "42"},

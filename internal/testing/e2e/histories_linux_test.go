@@ -33,24 +33,23 @@ func TestReplicatedHistories(t *testing.T) {
 	defer cancel()
 	var maps []*replicated.Map[int64]
 	for i := range 6 {
-		addresses := "" // its own daemon first, then the others
-		for k := range c.daemons {
-			addresses += ",unix:" + c.daemons[(i+k)%len(c.daemons)].socket()
-		}
 		var opts []replicated.Option
 		if i%2 == 0 {
 			opts = append(opts, replicated.WithLatest())
 		}
-		maps = append(maps, openHistories(ctx, t, addresses[1:], opts))
+		maps = append(maps, openHistories(ctx, t, sockets(c.daemons, i), opts))
 	}
+	c.judgeHistories(ctx, maps, number(t, "EVENSONG_E2E_HISTORIES", 5))
+}
+
+// judgeHistories runs some histories under brief random faults.
+func (c *cluster) judgeHistories(ctx context.Context, maps []*replicated.Map[int64], histories int) {
+	t := c.t
 	answered, unknown := 0, 0
-	for h := range number(t, "EVENSONG_E2E_HISTORIES", 5) {
+	for h := 0; h < histories && !t.Failed(); h++ {
 		r := rand.New(rand.NewPCG(uint64(number(t, "EVENSONG_E2E_SEED", 1)), uint64(h)))
 		a, u := c.judgeEntries(ctx, maps, h, r, func() string { return c.briefFaults(ctx, r) })
 		answered, unknown = answered+a, unknown+u
-		if t.Failed() {
-			return
-		}
 	}
 	t.Logf("%d calls answered, %d with an unknown outcome", answered, unknown)
 	if answered == 0 {
@@ -64,11 +63,7 @@ func openHistories(ctx context.Context, t *testing.T, addresses string, opts []r
 		s, err := replicated.Open(ctx, addresses, "histories", opts...)
 		if err == nil {
 			t.Cleanup(func() { s.Close() })
-			m, err := replicated.OpenMap[int64](ctx, s, "m")
-			if err != nil {
-				t.Fatal(err)
-			}
-			return m
+			return openMap[int64](ctx, t, s, "m")
 		}
 		if ctx.Err() != nil {
 			t.Fatal(err)

@@ -3,11 +3,9 @@
 package e2e
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -21,7 +19,6 @@ import (
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/server/seal"
-	"evensong/internal/testing/testcluster"
 )
 
 // newHosts creates hosts that share only a network: each has its own root directory, with the program and the same
@@ -166,16 +163,7 @@ AdminTokenFile = /etc/evensong/tokens
 // page requests the page from the first host, and the data that it shows: all daemons.
 func page(t *testing.T, c *cluster) {
 	t.Helper()
-	browser := http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
-		DialContext: func(_ context.Context, network, addr string) (conn net.Conn, err error) {
-			err = testcluster.Inside(c.net.ns(1), func() (err error) {
-				conn, err = net.Dial(network, addr)
-				return err
-			})
-			return conn, err
-		},
-	}}
-	defer browser.CloseIdleConnections()
+	browser := c.net.web(1, 10*time.Second)
 	get := func(path string) []byte {
 		t.Helper()
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+c.net.addr(0)+":4899"+path, nil)
@@ -245,13 +233,10 @@ func TestDoctorNamesFaults(t *testing.T) {
 	d5.write(file, fmt.Sprintf("Spread_Segment unicast:4803 { d1 %s  d2 %s  d5 %s }\nClusterKeyFile = /%s\n", d1.addr(), d2.addr(), d5.addr(), keyFile))
 	c.net.cable(5, false)
 	c.net.must("", "ip", "-n", c.net.ns(0), "neigh", "del", c.net.addr(5), "dev", "e0") // as on a real host
-	for _, d := range c.daemons[:5] {
-		d.start()
-	}
+	c.start(c.daemons[:5]...)
 	d1.with("d1", "d2", "d5")
 	c.until("d1 to notice that d3 does not answer", func() bool {
-		b, err := os.ReadFile(d1.log())
-		return err == nil && strings.Contains(string(b), "ignoring encrypted datagrams from a daemon that does not answer")
+		return d1.said("ignoring encrypted datagrams from a daemon that does not answer")
 	})
 	finds("doctor",
 		`d1.* to d2: IP packets of 1400 bytes arrive, but longer ones get lost.*\n.* on the host of d1.*: ip link set dev e0 mtu 1400`,

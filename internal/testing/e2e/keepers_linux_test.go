@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -14,6 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/admin"
+	"evensong/internal/admin/api"
 	"evensong/internal/proto/replica"
 	"evensong/replicated"
 )
@@ -54,30 +55,10 @@ func (k *keepers) begin() {
 	k.whole()
 }
 
-func (k *keepers) fatalf(format string, args ...any) {
-	k.t.Helper()
-	k.logTails()
-	k.t.Fatalf(format, args...)
-}
-
-// eventually waits until a function returns no complaint.
-func (k *keepers) eventually(complaint func() string) {
-	k.t.Helper()
-	for begin := time.Now(); ; time.Sleep(20 * time.Millisecond) {
-		text := complaint()
-		if text == "" {
-			return
-		}
-		if time.Since(begin) > time.Minute {
-			k.fatalf("after a minute: %s", text)
-		}
-	}
-}
-
 // tool runs a command of an operator at a daemon, and returns its output.
 func (d *daemon) tool(args ...string) string {
-	out, _ := exec.Command(setup.binary, append(args, "--admin", d.path(".admin"))...).CombinedOutput()
-	return string(out)
+	out, _ := d.ask(args...)
+	return out
 }
 
 // whole waits until each daemon knows that all voters have the data.
@@ -202,3 +183,40 @@ func (d *daemon) logged() string {
 }
 
 func (d *daemon) said(text string) bool { return strings.Contains(d.logged(), text) }
+
+// open opens a space until the end of the test.
+func (c *cluster) open(ctx context.Context, addresses, space string, options ...replicated.Option) *replicated.Space {
+	c.t.Helper()
+	s, err := replicated.Open(ctx, addresses, space, options...)
+	if err != nil {
+		c.fatalf("at %s: %v", addresses, err)
+	}
+	c.t.Cleanup(func() { s.Close() })
+	return s
+}
+
+// openMap opens a map of a space.
+func openMap[V any](ctx context.Context, t *testing.T, s *replicated.Space, name string) *replicated.Map[V] {
+	t.Helper()
+	m, err := replicated.OpenMap[V](ctx, s, name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return m
+}
+
+// sockets lists the sockets of some daemons, beginning with number first.
+func sockets(daemons []*daemon, first int) string {
+	var list []string
+	for i := range daemons {
+		list = append(list, "unix:"+daemons[(first+i)%len(daemons)].socket())
+	}
+	return strings.Join(list, ",")
+}
+
+// report returns the daemon's status from its admin socket.
+func (d *daemon) report() (api.Status, error) {
+	a := admin.NewClient(d.path(".admin"), admin.DialOptions{})
+	defer a.Close()
+	return a.Status(d.c.t.Context())
+}

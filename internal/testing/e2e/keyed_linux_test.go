@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -75,11 +74,7 @@ func TestKeysWithRelease(t *testing.T) {
 
 func (o *operator) openCountsAt(d *daemon, options ...replicated.Option,
 ) (*replicated.Space, *replicated.Object[*keyedCounts, keyedIncrement, int]) {
-	s, err := replicated.Open(o.ctx, "unix:"+d.socket(), "keyed", options...)
-	if err != nil {
-		o.fatalf("%v", err)
-	}
-	o.t.Cleanup(func() { s.Close() })
+	s := o.open(o.ctx, "unix:"+d.socket(), "keyed", options...)
 	m, err := replicated.OpenMachine(o.ctx, s, "counts", func() *keyedCounts { return &keyedCounts{map[string]int{}} })
 	if err != nil {
 		o.fatalf("%v", err)
@@ -134,25 +129,19 @@ func (o *operator) growLog() {
 
 // startFollower starts a build of testdata/follower. Its calls take turns, and ignore their context.
 func (o *operator) startFollower(program string, d *daemon) countsCopy {
-	cmd := exec.CommandContext(o.ctx, program, "unix:"+d.socket())
-	cmd.Stderr = o.t.Output()
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	err := errors.Join(inErr, outErr, cmd.Start())
-	if err != nil {
-		o.t.Fatal(err)
+	p := o.spawn(exec.CommandContext(o.ctx, program, "unix:"+d.socket()))
+	end := func() {
+		p.in.Close()
+		<-p.Ended
 	}
-	end := sync.OnceFunc(func() { _, _ = in.Close(), cmd.Wait() })
-	o.t.Cleanup(end)
-	lines := bufio.NewReader(out)
 	var turn sync.Mutex
 	call := func(verb string) func(context.Context, string) (int, error) {
 		return func(_ context.Context, key string) (value int, err error) {
 			turn.Lock()
 			defer turn.Unlock()
-			_, err = fmt.Fprintln(in, verb, key)
+			_, err = fmt.Fprintln(p.in, verb, key)
 			if err == nil {
-				_, err = fmt.Fscanln(lines, &value)
+				_, err = fmt.Fscanln(p.out, &value)
 			}
 			if err == nil && value < 0 {
 				err = errors.New("the call of the released program has failed")

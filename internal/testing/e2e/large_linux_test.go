@@ -6,17 +6,14 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
-	"evensong/internal/server/seal"
 	"evensong/replicated"
 )
 
@@ -41,10 +38,7 @@ func largeSize(t *testing.T) int {
 func newLarge(t *testing.T, daemons int, env ...string) *cluster {
 	t.Helper()
 	c := makeCluster(t, daemons, false)
-	key := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(key, []byte(seal.Format(seal.Draw())+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	key := newKey(t)
 	for i, d := range c.daemons {
 		d.name = fmt.Sprintf("d%03d", i+1)
 		d.env = append([]string{"EVENSONG_CLUSTER_KEY_FILE=" + key}, env...)
@@ -58,9 +52,7 @@ func newLarge(t *testing.T, daemons int, env ...string) *cluster {
 func (c *cluster) startLarge() {
 	c.t.Helper()
 	begin := time.Now()
-	for _, d := range c.daemons {
-		d.start()
-	}
+	c.start(c.daemons...)
 	for _, d := range c.daemons {
 		c.awaitLarge(func() string {
 			if n, _ := d.installed(begin); n == 0 {
@@ -89,33 +81,14 @@ func (c *cluster) traffic(r *rand.Rand) (stop func()) {
 // awaitLarge waits until complaint returns no text.
 func (c *cluster) awaitLarge(complaint func() string) {
 	c.t.Helper()
-	end := time.Now().Add(largeWait)
-	for why := complaint(); why != ""; why = complaint() {
-		if time.Now().After(end) {
-			c.t.Fatalf("after %v: %s", largeWait, why)
-		}
-		time.Sleep(20 * time.Millisecond)
-	}
+	c.within(largeWait, 20*time.Millisecond, complaint)
 }
 
 // awaitWithout waits until room has exactly the clients of the other daemons, at each of them.
 func (c *cluster) awaitWithout(gone ...*daemon) {
 	c.t.Helper()
 	others := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return slices.Contains(gone, m.d) })
-	c.awaitLarge(func() string {
-		var truth []string
-		for _, m := range others {
-			name, _ := m.state()
-			truth = append(truth, name)
-		}
-		slices.Sort(truth)
-		for _, m := range others {
-			if why := m.sees(room, truth); why != "" {
-				return why
-			}
-		}
-		return ""
-	})
+	c.awaitLarge(func() string { return apart(others) })
 }
 
 // restart starts a daemon that has ended, and waits for the common views with its new session.
@@ -133,9 +106,7 @@ func (c *cluster) restart(d *daemon) {
 
 func (c *cluster) representative() *daemon {
 	c.t.Helper()
-	a := admin.NewClient(c.daemons[0].path(".admin"), admin.DialOptions{})
-	defer a.Close()
-	s, err := a.Status(c.t.Context())
+	s, err := c.daemons[0].report()
 	i := slices.IndexFunc(c.daemons, func(d *daemon) bool { return d.name == s.Leader })
 	if err != nil || i < 0 {
 		c.t.Fatalf("the representative is %q: %v", s.Leader, err)
@@ -183,8 +154,7 @@ func TestLargeRingKills(t *testing.T) {
 		t.Error("no call was answered")
 	}
 	stop()
-	c.quiesce(largeWait)
-	c.judge(true)
+	c.judge(largeWait)
 }
 
 // Programs at a voter and at another daemon keep their locks while other hosts of a large ring hang. The representative
@@ -215,57 +185,61 @@ func TestLargeRingLocks(t *testing.T) {
 	for _, check := range checks {
 		check()
 	}
-	c.quiesce(largeWait)
-	c.judge(true)
+	c.judge(largeWait)
+}
+
+// keepLock lets a program hold a lock. The function that it returns releases the lock, and checks that the program has
+// kept it until then.
+func (c *cluster) keepLock(ctx context.Context, s *replicated.Space, name string) (check func()) {
+	c.t.Helper()
+	held, release := make(chan struct{}), make(chan struct{})
+	ended := make(chan error, 1)
+	go func() {
+		ended <- s.Lock(ctx, name, func(ctx context.Context, _ replicated.Token) error {
+			close(held)
+			select {
+			case <-release:
+				return context.Cause(ctx)
+			case <-ctx.Done():
+				return fmt.Errorf("%w, at %s", context.Cause(ctx), time.Now().UTC().Format(time.StampMilli))
+			}
+		})
+	}()
+	select {
+	case <-held:
+	case err := <-ended:
+		c.fatalf("the program has not got the lock %s: %v", name, err)
+	}
+	return func() {
+		close(release)
+		if err := <-ended; err != nil {
+			c.fatalf("the holder has lost the lock %s: %v", name, err)
+		}
+	}
 }
 
 // holdLock lets a program at one daemon hold a lock, and a rival at another daemon wait for it. The function that it
 // returns releases the lock. It checks that the holder has kept the lock, and that the rival gets it only then.
 func (c *cluster) holdLock(holder, rival *daemon) (check func()) {
-	t := c.t
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 5*largeWait)
-	t.Cleanup(cancel)
-	lock := func(at *daemon, f func(context.Context, replicated.Token) error) <-chan error {
-		s, err := replicated.Open(ctx, "unix:"+at.socket(), "large")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { s.Close() })
-		ended := make(chan error, 1)
-		go func() { ended <- s.Lock(ctx, holder.name, f) }()
-		return ended
-	}
-	held, release := make(chan struct{}), make(chan struct{})
-	holding := lock(holder, func(ctx context.Context, _ replicated.Token) error {
-		close(held)
-		select {
-		case <-release:
-			return ctx.Err()
-		case <-ctx.Done():
-			return fmt.Errorf("its context ended at %s", time.Now().UTC().Format(time.StampMilli))
-		}
-	})
-	select {
-	case <-held:
-	case err := <-holding:
-		t.Fatalf("the program at %s got no lock: %v", holder.name, err)
-	}
-	waiting := lock(rival, func(context.Context, replicated.Token) error {
-		select {
-		case <-release:
-			return nil
-		default:
+	c.t.Helper()
+	ctx, cancel := context.WithTimeout(c.t.Context(), 5*largeWait)
+	c.t.Cleanup(cancel)
+	var isReleased atomic.Bool
+	release := c.keepLock(ctx, c.open(ctx, "unix:"+holder.socket(), "large"), holder.name)
+	s, waiting := c.open(ctx, "unix:"+rival.socket(), "large"), make(chan error, 1)
+	go func() {
+		waiting <- s.Lock(ctx, holder.name, func(context.Context, replicated.Token) error {
+			if isReleased.Load() {
+				return nil
+			}
 			return fmt.Errorf("it got the lock at %s, before the release", time.Now().UTC().Format(time.StampMilli))
-		}
-	})
+		})
+	}()
 	return func() {
-		close(release)
-		if err := <-holding; err != nil {
-			t.Errorf("the holder at %s: %v", holder.name, err)
-		}
+		isReleased.Store(true)
+		release()
 		if err := <-waiting; err != nil {
-			t.Errorf("the rival at %s: %v", rival.name, err)
+			c.t.Errorf("the rival at %s: %v", rival.name, err)
 		}
 	}
 }
@@ -321,6 +295,5 @@ func TestLargeRingUpgrade(t *testing.T) {
 	}
 	t.Log("replaced in", strings.Join(times, " "))
 	stop()
-	c.quiesce(largeWait)
-	c.judge(true)
+	c.judge(largeWait)
 }

@@ -112,7 +112,7 @@ with s.lead("e") as lead:
 
 // A candidate is the process of such a program.
 type candidate struct {
-	*testcluster.Process
+	*child
 	mu    sync.Mutex
 	lines []string
 	led   time.Time // when it has said "leads" last
@@ -121,21 +121,9 @@ type candidate struct {
 func (c *cluster) startCandidate(args ...string) *candidate {
 	cmd := testcluster.Command(args, candidateRole+"=1",
 		"PYTHONPATH=../../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
-	out, in, err := os.Pipe()
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer in.Close()
-	cmd.Stdout = in
-	p := &candidate{}
-	p.Process, err = testcluster.Start(cmd, filepath.Join(c.dir, "candidates.log"))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(p.Kill)
+	p := &candidate{child: c.spawn(cmd)}
 	go func() {
-		defer out.Close()
-		for lines := bufio.NewScanner(out); lines.Scan(); {
+		for lines := bufio.NewScanner(p.out); lines.Scan(); {
 			p.mu.Lock()
 			p.lines = append(p.lines, lines.Text())
 			if lines.Text() == "leads" {

@@ -16,23 +16,6 @@ import (
 	"time"
 )
 
-// writeFile gives a daemon a file of its own with some daemons.
-func (d *daemon) writeFile(daemons ...*daemon) {
-	d.c.t.Helper()
-	text := ""
-	for _, p := range daemons {
-		name := p.name
-		if p.as != "" {
-			name = p.as
-		}
-		text += fmt.Sprintf("Spread_Segment unicast:%d {\n %s 127.0.0.1\n}\n", p.port, name)
-	}
-	d.conf = d.path(".conf")
-	if err := os.WriteFile(d.conf, []byte(text), 0o644); err != nil {
-		d.c.t.Fatal(err)
-	}
-}
-
 func newIdleOperator(t *testing.T) *operator {
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	t.Cleanup(cancel)
@@ -59,7 +42,7 @@ func TestLoneDaemonsJoin(t *testing.T) {
 			first, second, last := o.daemons[0], o.daemons[1], o.daemons[2]
 			for i, d := range o.daemons {
 				d.as = c.as
-				d.writeFile(d)
+				d.file("", d)
 				d.start()
 				o.until(d, "yes", "data voters")
 				if i < c.users {
@@ -73,7 +56,7 @@ func TestLoneDaemonsJoin(t *testing.T) {
 				d.as = ""
 			}
 			for _, d := range o.daemons {
-				d.writeFile(o.daemons...)
+				d.file("", o.daemons...)
 				d.signal(syscall.SIGHUP)
 				d.start()
 				if c.as != "" && c.users > 0 && d == first { // the others may have the data of a cluster
@@ -99,10 +82,17 @@ func TestLoneDaemonsJoin(t *testing.T) {
 }
 
 // probe returns the status and the text of a probe; zero: no answer.
-func (d *daemon) probe(path string) (int, string) {
+func (d *daemon) probe(path string) (int, string) { return d.request(http.MethodGet, path, "") }
+
+// request sends an HTTP request to the admin socket, and returns the same as probe.
+func (d *daemon) request(method, path, body string) (int, string) {
 	dial := func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", d.path(".admin")) }
 	c := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}, Timeout: 10 * time.Second}
-	r, err := c.Get("http://evensong" + path)
+	request, err := http.NewRequest(method, "http://evensong"+path, strings.NewReader(body))
+	if err != nil {
+		d.c.t.Fatal(err)
+	}
+	r, err := c.Do(request)
 	if err != nil {
 		return 0, err.Error()
 	}
@@ -128,7 +118,7 @@ func TestReadyWithData(t *testing.T) {
 	o := newIdleOperator(t)
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
 	for _, d := range o.daemons {
-		d.writeFile(o.daemons...)
+		d.file("", o.daemons...)
 	}
 	begin := time.Now()
 	a.start()

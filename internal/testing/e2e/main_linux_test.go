@@ -3,7 +3,6 @@
 package e2e
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"runtime"
@@ -12,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"text/tabwriter"
 	"time"
 
 	"evensong/internal/testing/testcluster"
@@ -127,23 +127,14 @@ func (f *table) print() {
 	if len(f.rows) == 0 {
 		return
 	}
-	rows := append([][]string{{"figure", "runs", "min", "median", "max", "bar"}}, f.rows...)
-	width := make([]int, 6)
-	for _, r := range rows {
-		for i, c := range r {
-			width[i] = max(width[i], len(c))
-		}
-	}
-	var b bytes.Buffer
 	load, _ := os.ReadFile("/proc/loadavg")
-	fmt.Fprintf(&b, "figures (%d processors, load %s):\n", runtime.NumCPU(), strings.TrimSpace(string(load)))
-	for _, r := range rows {
-		for i, c := range r {
-			fmt.Fprintf(&b, "%-*s  ", width[i], c)
-		}
-		b.WriteByte('\n')
+	fmt.Printf("figures (%d processors, load %s):\n", runtime.NumCPU(), strings.TrimSpace(string(load)))
+	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
+	defer w.Flush()
+	fmt.Fprintln(w, "figure\truns\tmin\tmedian\tmax\tbar")
+	for _, r := range f.rows {
+		fmt.Fprintln(w, strings.Join(r, "\t"))
 	}
-	os.Stdout.Write(b.Bytes())
 }
 
 // samples are times of repeated measurements.

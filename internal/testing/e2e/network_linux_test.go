@@ -3,13 +3,18 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
+	"net"
+	"net/http"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"evensong/client"
 	"evensong/internal/testing/testcluster"
 )
 
@@ -132,4 +137,21 @@ func (n *network) strangers(on bool, who ...int) {
 	for _, i := range who {
 		n.must("", "bridge", "-n", n.sw, "link", "set", "dev", port(i), "isolated", state)
 	}
+}
+
+// dialer opens connections from a host.
+func (n *network) dialer(host int) client.DialFunc {
+	return func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+		err = testcluster.Inside(n.ns(host), func() (err error) {
+			conn, err = new(net.Dialer).DialContext(ctx, network, address)
+			return err
+		})
+		return conn, err
+	}
+}
+
+// web returns an HTTP client on a host. It keeps no connections.
+func (n *network) web(host int, timeout time.Duration) *http.Client {
+	transport := &http.Transport{DialContext: n.dialer(host), DisableKeepAlives: true}
+	return &http.Client{Timeout: timeout, Transport: transport}
 }

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 )
@@ -68,23 +67,6 @@ func (o *operator) until(d *daemon, want, line string, more ...string) string {
 			o.t.Fatalf("%s at %s: want %q, got:\n%s", line, d.name, want, last)
 		}
 		last = out
-	}
-}
-
-func (o *operator) stop(daemons ...*daemon) {
-	o.t.Helper()
-	for _, d := range daemons {
-		d.signal(syscall.SIGTERM)
-	}
-	for _, d := range daemons {
-		d.await()
-	}
-}
-
-func (o *operator) start(daemons ...*daemon) {
-	o.t.Helper()
-	for _, d := range daemons {
-		d.start()
 	}
 }
 

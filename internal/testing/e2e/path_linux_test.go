@@ -50,12 +50,9 @@ func TestLongPacketsLost(t *testing.T) {
 			if got := aboutLengths(d); !slices.Equal(got, want) {
 				t.Errorf("%s says %q, want %q", d.name, got, want)
 			}
-			if n, last := d.installed(since); n > 0 && len(c.stalls(since)) == 0 {
-				t.Errorf("%s installed %d configurations, the last one at %v", d.name, n, last)
-			}
 		}
-		c.quiesce(20 * time.Second)
-		c.judge(true)
+		c.wantCalm(since)
+		c.judge(20 * time.Second)
 	}
 	t.Run("multicast", func(t *testing.T) { run(t, "Spread_Segment 239.77.0.3:4803 { d1 %[1]s  d2 %[2]s  d3 %[3]s }\n") })
 	t.Run("unicast", func(t *testing.T) {

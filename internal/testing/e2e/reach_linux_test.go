@@ -72,11 +72,6 @@ func TestSwitchForgets(t *testing.T) {
 	c.talk(3) // some go there, and are repaired
 	multicast("d3 forgotten later", false)
 	says(false, 0, 1)
-	for _, d := range c.daemons {
-		if n, last := d.installed(since); n > 0 && len(c.stalls(since)) == 0 {
-			t.Errorf("%s installed %d configurations, the last one at %v", d.name, n, last)
-		}
-	}
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.wantCalm(since)
+	c.judge(20 * time.Second)
 }

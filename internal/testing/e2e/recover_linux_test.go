@@ -16,11 +16,7 @@ func TestDataRecovered(t *testing.T) {
 	const complete = "VOTER COMPLETE d1 yes d2 yes d3 yes"
 	o := newOperator(t, 3, "")
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
-	s, err := replicated.Open(o.ctx, "unix:"+a.socket()+",unix:"+b.socket()+",unix:"+c.socket(), "main")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
+	s := o.open(o.ctx, sockets(o.daemons, 0), "main")
 	add := func(want int64) {
 		t.Helper()
 		if v, err := s.Counter("n").Add(o.ctx, 1); v != want || err != nil {
@@ -44,7 +40,7 @@ func TestDataRecovered(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	o.until(b, complete, "data voters")
-	for err = nil; !errors.Is(err, replicated.ErrStopped); _, err = n.Get(o.ctx) {
+	for err := error(nil); !errors.Is(err, replicated.ErrStopped); _, err = n.Get(o.ctx) {
 		if o.ctx.Err() != nil {
 			t.Fatalf("a program goes on with another copy: %v", err)
 		}

@@ -4,14 +4,11 @@ package e2e
 
 import (
 	"net"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
-	"evensong/internal/server/seal"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrelease"
@@ -32,10 +29,7 @@ func TestTooOld(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			old, k := released(t, x.commit), newKeepers(t, 3)
-			key := filepath.Join(k.dir, "key")
-			if err := os.WriteFile(key, []byte(seal.Format(seal.Draw())+"\n"), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			key := newKey(t)
 			for _, d := range k.daemons {
 				d.args = append([]string{"--cluster-key-file", key}, x.args...)
 			}

@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
@@ -22,7 +23,7 @@ func (d *daemon) file(directives string, list ...*daemon) {
 	d.c.t.Helper()
 	var b strings.Builder
 	for _, o := range list {
-		fmt.Fprintf(&b, "Spread_Segment unicast:%d { %s %s }\n", o.port, o.name, o.addr())
+		fmt.Fprintf(&b, "Spread_Segment unicast:%d { %s %s }\n", o.port, cmp.Or(o.as, o.name), o.addr())
 	}
 	d.conf = d.path(".conf")
 	if err := os.WriteFile(d.conf, []byte(b.String()+directives), 0o644); err != nil {
@@ -46,18 +47,6 @@ func (d *daemon) reload(want string) {
 	before := d.says(want)
 	d.signal(syscall.SIGHUP)
 	d.c.until(d.name+" says "+want, func() bool { return d.says(want) > before })
-}
-
-// until waits until something is so.
-func (c *cluster) until(what string, ok func() bool) {
-	c.t.Helper()
-	for end := time.Now().Add(20 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(end) {
-			c.alive()
-			c.logTails()
-			c.t.Fatal("waited in vain: " + what)
-		}
-	}
 }
 
 // Windows and timers change, one daemon is added and another one removed. One daemon after the other reads its new
@@ -166,13 +155,11 @@ func TestReloadUnderLoad(t *testing.T) {
 	senders.Wait()
 	leaver.stop()
 	c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m == leaver })
-	removed.signal(syscall.SIGTERM)
-	removed.await()
+	removed.stop()
 	removed.proc = nil // no other part of the test needs it
-	c.quiesce(20 * time.Second)
+	c.judge(20 * time.Second)
 	c.countAll(stay, calm)
 	t.Logf("%d messages in %v", sent.Load(), time.Since(begin).Round(time.Millisecond))
-	c.judge(true)
 }
 
 // countAll checks the members of room, who have not changed. Since the record numbered from, each must have got each

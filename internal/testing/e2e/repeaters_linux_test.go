@@ -56,8 +56,7 @@ TokenTimeout = 2000
 				c.daemons[2].start()
 			}
 			c.settled(30 * time.Second)
-			c.quiesce(20 * time.Second)
-			c.judge(true)
+			c.judge(20 * time.Second)
 		})
 	}
 }

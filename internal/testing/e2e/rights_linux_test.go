@@ -65,16 +65,11 @@ func TestRightsOfRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.daemons[0].signal(syscall.SIGHUP)
-	for end := time.Now().Add(10 * time.Second); ; time.Sleep(5 * time.Millisecond) {
-		if b, _ := os.ReadFile(logs[0]); len(b) > 0 {
-			break
-		}
-		if time.Now().After(end) {
-			t.Fatal("no new log")
-		}
-	}
-	c.daemons[0].signal(syscall.SIGTERM)
-	c.daemons[0].await()
+	c.within(10*time.Second, 5*time.Millisecond, func() string {
+		b, _ := os.ReadFile(logs[0]) // it may not exist yet
+		return unless(len(b) > 0, "no new log")
+	})
+	c.daemons[0].stop()
 	if _, err := os.Lstat(c.daemons[0].socket()); err == nil {
 		t.Error("the socket file is still there")
 	}

@@ -73,10 +73,7 @@ func (d *daemon) counter(name string) int {
 // sited is a cluster over several networks, configured by a file with %[i]s for the address of daemon i-1.
 func sited(t *testing.T, conf string, sizes ...int) *cluster {
 	t.Helper()
-	enabled(t)
-	if setup.noNet != "" {
-		t.Skip("several networks need namespaces: " + setup.noNet)
-	}
+	cables(t)
 	total := 0
 	for _, s := range sizes {
 		total += s
@@ -111,13 +108,16 @@ func TestSegments(t *testing.T) { threeSegments(t, "") }
 func TestSealedSegments(t *testing.T) { threeSegments(t, keyFile(t)) }
 
 // keyFile is the directive for a file with a new key.
-func keyFile(t *testing.T) string {
+func keyFile(t *testing.T) string { return "ClusterKeyFile = \"" + newKey(t) + "\"\n" }
+
+// newKey returns the path of a file with a new cluster key.
+func newKey(t *testing.T) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(path, []byte(seal.Format(seal.Draw())+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return "ClusterKeyFile = \"" + path + "\"\n"
+	return path
 }
 
 func threeSegments(t *testing.T, directives string) {
@@ -148,13 +148,10 @@ TimerProfile = LAN
 	}
 	rest := append(append([]*member{}, c.members[:3]...), c.members[6])
 	c.flow(rest, 20*time.Second)
-	for _, d := range c.daemons[3:6] {
-		d.start()
-	}
+	c.start(c.daemons[3:6]...)
 	c.settled(20 * time.Second)
 	c.talk(6)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }
 
 // TestMultiHomed has a daemon with a cable to each of two sites. When the cable with its known address is cut, it
@@ -182,6 +179,5 @@ TimerProfile = LAN
 	c.daemons[1].start()
 	c.settled(30 * time.Second)
 	c.talk(3)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

@@ -25,6 +25,15 @@ func (c *cluster) configured(text string) {
 	}
 }
 
+// unicast returns a segment of some daemons in namespaces.
+func unicast(daemons []*daemon) string {
+	text := "Spread_Segment unicast:4803 {\n"
+	for _, d := range daemons {
+		text += d.name + " " + d.addr() + "\n"
+	}
+	return text + "}\n"
+}
+
 // reaches reports whether a client in the namespace of daemon from can send by an address.
 func (c *cluster) reaches(from int, addr string) bool {
 	return testcluster.Run("", c.net.In(from, setup.binary, "pub", "-s", "4803@"+addr, room, "hello")...) == nil
@@ -52,8 +61,7 @@ func TestSampleFile(t *testing.T) {
 				t.Errorf("%s: a client of this host by %s is served: %v", r.line, addr, got)
 			}
 		}
-		d.signal(syscall.SIGTERM)
-		d.await()
+		d.stop()
 	}
 }
 
@@ -82,8 +90,7 @@ func TestGroupsOfInterfaces(t *testing.T) {
 					return d.says("the multicast or broadcast address reaches all daemons; the daemon sends each packet once") > 0
 				})
 			}
-			c.quiesce(20 * time.Second)
-			c.judge(true)
+			c.judge(20 * time.Second)
 		})
 	}
 }
@@ -99,15 +106,12 @@ func TestNetworkAway(t *testing.T) {
 	time.Sleep(10 * time.Second)
 	c.net.must("link set e0 up\n", "ip", "-n", c.net.ns(0), "-batch", "-")
 	c.until("the end of the trouble in the log", func() bool { return d.says("the operating system is sending datagrams again") == 1 })
-	b, err := os.ReadFile(d.log())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if n := strings.Count(string(b), "the operating system is refusing to send datagrams"); n != 1 {
+	log := d.logged()
+	if n := strings.Count(log, "the operating system is refusing to send datagrams"); n != 1 {
 		t.Errorf("%d lines for the beginning", n)
 	}
-	if n := strings.Count(string(b), "\n"); n > 40 {
-		t.Errorf("%d lines in all\n%s", n, b)
+	if n := strings.Count(log, "\n"); n > 40 {
+		t.Errorf("%d lines in all\n%s", n, log)
 	}
 	c.settled(20 * time.Second)
 }

@@ -139,6 +139,5 @@ func TestTCPBarSlowLink(t *testing.T) {
 		t.Errorf("want %.0f %%", 100*barLinkShare)
 	}
 	c.wantViewChanges(began, 0)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

@@ -5,7 +5,6 @@ package e2e
 import (
 	"crypto/x509"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"regexp"
@@ -70,8 +69,7 @@ func (d *daemon) certify(authority *testcert.Authority, expiry time.Time) {
 		c.DNSNames, c.IPAddresses = []string{peerName}, nil
 		c.NotAfter = expiry
 	})
-	d.replaceFile(".key", pair.Key)
-	d.replaceFile(".crt", pair.Cert)
+	d.install(pair)
 }
 
 // replaceFile replaces a file of the daemon atomically.
@@ -136,14 +134,10 @@ func (c *tcpCluster) dropUDP() (check func()) {
 // proveCounter checks that the counter of dropUDP notices a datagram.
 func (c *tcpCluster) proveCounter() {
 	d := c.daemons[0]
-	c.net.check(testcluster.Inside(c.net.ns(d.i), func() error {
-		conn, err := net.Dial("udp", c.daemons[1].addr()+":4803")
-		if err != nil {
-			return err
-		}
-		_, _ = conn.Write([]byte{0}) // the rule refuses it
-		return conn.Close()
-	}))
+	conn, err := c.net.dialer(d.i)(c.t.Context(), "udp", c.daemons[1].addr()+":4803")
+	c.net.check(err)
+	_, _ = conn.Write([]byte{0}) // the rule refuses it
+	c.net.check(conn.Close())
 	if d.countedPackets() == "0" {
 		c.t.Error("the counter misses UDP packets")
 	}

@@ -5,7 +5,6 @@ package e2e
 import (
 	"cmp"
 	"crypto/x509"
-	"fmt"
 	"os"
 	"regexp"
 	"slices"
@@ -100,9 +99,7 @@ func TestTCPDoctor(t *testing.T) {
 			if row.works || row.after != nil {
 				c.started()
 			}
-			for _, d := range c.daemons {
-				d.start()
-			}
+			c.start(c.daemons...)
 			if row.after != nil {
 				row.after(c, d3)
 			}
@@ -155,8 +152,7 @@ func (d *daemon) ask(args ...string) (string, int) {
 
 // statusText returns all fields of the status in one line.
 func (d *daemon) statusText() string {
-	out, _ := d.ask("status", "-v")
-	return strings.Join(strings.Fields(out), " ")
+	return strings.Join(strings.Fields(d.tool("status", "-v")), " ")
 }
 
 func firewall(in, out string) func(*tcpCluster, *daemon) {
@@ -276,12 +272,8 @@ func takeOtherName(c *tcpCluster, d *daemon) {
 
 // list writes a file for the daemon with these daemons.
 func (d *daemon) list(daemons []*daemon) {
-	var list string
-	for _, d := range daemons {
-		list += fmt.Sprintf(" %s %s ", d.name, d.addr())
-	}
 	d.conf = d.path(".conf")
-	d.replaceFile(".conf", []byte("Spread_Segment unicast:4803 {"+list+"}\n"))
+	d.replaceFile(".conf", []byte(unicast(daemons)))
 }
 
 func useFile(c *tcpCluster, _ *daemon) {

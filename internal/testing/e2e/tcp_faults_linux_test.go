@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"context"
-	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -45,8 +44,7 @@ func TestTCPFaults(t *testing.T) {
 			c.restartProxyOfHolder(k)
 		}
 		k.finish()
-		c.quiesce(20 * time.Second)
-		c.judge(true)
+		c.judge(20 * time.Second)
 		wantNoUDP()
 	})
 }
@@ -81,18 +79,8 @@ func TestTCPHistories(t *testing.T) {
 			}
 			maps = append(maps, openHistories(ctx, t, "unix:"+d.socket(), opts))
 		}
-		answered := 0
-		for h := range histories {
-			r := rand.New(rand.NewPCG(uint64(number(t, "EVENSONG_E2E_SEED", 1)), uint64(h)))
-			n, _ := c.judgeEntries(ctx, maps, h, r, func() string { return c.briefFaults(ctx, r) })
-			answered += n
-		}
-		t.Logf("%d calls answered", answered)
-		if answered == 0 {
-			t.Error("no call was answered")
-		}
-		c.quiesce(time.Minute)
-		c.judge(true)
+		c.judgeHistories(ctx, maps, histories)
+		c.judge(time.Minute)
 		wantNoUDP()
 	})
 }
@@ -107,7 +95,6 @@ func TestTCPSixteen(t *testing.T) {
 	d.kill()
 	c.awaitWithout(d)
 	c.restart(d)
-	c.quiesce(largeWait)
-	c.judge(true)
+	c.judge(largeWait)
 	wantNoUDP()
 }

@@ -3,8 +3,6 @@
 package e2e
 
 import (
-	"context"
-	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -12,19 +10,11 @@ import (
 
 	"evensong/client"
 	"evensong/internal/testing/testcert"
-	"evensong/internal/testing/testcluster"
 )
 
 // dialPort connects a client to the TCP port that clients share with the daemons.
 func (d *daemon) dialPort() (*client.Conn, error) {
-	dial := func(ctx context.Context, network, address string) (nc net.Conn, err error) {
-		err = testcluster.Inside(d.c.net.ns(d.i), func() error {
-			nc, err = new(net.Dialer).DialContext(ctx, network, address)
-			return err
-		})
-		return nc, err
-	}
-	return client.Dial(d.c.t.Context(), "evensong://"+d.addr()+":4803", client.WithDialFunc(dial))
+	return client.Dial(d.c.t.Context(), "evensong://"+d.addr()+":4803", client.WithDialFunc(d.c.net.dialer(d.i)))
 }
 
 // A daemon returns to a ring in which one daemon has a full table of clients, and the other one drains.
@@ -56,8 +46,7 @@ func TestTCPPortWithoutRoomForClients(t *testing.T) {
 	c.awaitWithout(returning)
 	c.restart(returning)
 	wantRefusals()
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }
 
 // An expired certificate keeps a daemon out, and both sides log why. With renewed files, it joins without a restart.
@@ -83,8 +72,7 @@ func TestTCPExpiredCertificate(t *testing.T) {
 		}
 	}
 	late.certify(c.authority, time.Now().Add(900*time.Hour))
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }
 
 // New files replace the authority in three steps, without a view change. Afterwards, the old one admits no daemon.
@@ -118,6 +106,5 @@ func TestTCPNewAuthority(t *testing.T) {
 	d.start()
 	c.until("the refusal of the old authority", func() bool { return c.daemons[0].said("unknown authority") })
 	d.certify(next, expiry)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

@@ -5,18 +5,15 @@ package e2e
 import (
 	"testing"
 	"time"
-
-	"evensong/internal/server/seal"
 )
 
 // Rolling restarts lead from a release on UDP through "both" to "tcp" with mutual TLS, and back, while programs write.
 func TestTCPSwitch(t *testing.T) {
 	t.Parallel()
 	old, c := previous(t), newTCPCluster(t, 3)
-	key := []byte(seal.Format(seal.Draw()) + "\n")
+	key := newKey(t)
 	for _, d := range c.daemons {
-		d.replaceFile(".secret", key)
-		d.env = append(d.env, "EVENSONG_CLUSTER_KEY_FILE="+d.path(".secret"))
+		d.env = append(d.env, "EVENSONG_CLUSTER_KEY_FILE="+key)
 		d.bin = old
 		d.useTransport("udp")
 	}
@@ -40,6 +37,5 @@ func TestTCPSwitch(t *testing.T) {
 	roll(old, "both") // only streams connect the release with the other daemons
 	roll(old, "udp")
 	k.finish()
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

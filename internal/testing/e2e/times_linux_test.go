@@ -4,10 +4,7 @@ package e2e
 
 import (
 	"bufio"
-	"context"
 	"fmt"
-	"io"
-	"net"
 	"os"
 	"os/exec"
 	"slices"
@@ -96,17 +93,12 @@ func (p *pulse) first(since time.Time) time.Duration {
 func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon)) stage {
 	s := stage{newCluster(t, daemons+2), daemons, daemons + 1}
 	s.daemons = s.daemons[:daemons]
-	conf := "Spread_Segment unicast:4803 {\n"
-	for _, d := range s.daemons {
-		conf += d.name + " " + d.addr() + "\n"
-	}
-	s.configured(conf + "}\nAccessRules { allow read,change }\n" + settings) // the programs have hosts of their own
+	// The programs have hosts of their own.
+	s.configured(unicast(s.daemons) + "AccessRules { allow read,change }\n" + settings)
 	if prepare != nil {
 		prepare(s.daemons[0])
 	}
-	for _, d := range s.daemons {
-		d.start()
-	}
+	s.start(s.daemons...)
 	for _, d := range s.daemons {
 		testwait.Until(t, func() bool {
 			return testcluster.Run("", setup.binary, "kv", "add", "-s", "unix:"+d.socket(), "started") == nil
@@ -119,27 +111,17 @@ func newStage(t *testing.T, daemons int, settings string, prepare func(*daemon))
 func (s stage) run(host int, args ...string) *pulse {
 	cmd := exec.Command("ip", append([]string{"netns", "exec", s.net.ns(host)}, args...)...)
 	cmd.Env = append(os.Environ(), "PYTHONPATH=../../../clients/python", "PYTHONDONTWRITEBYTECODE=1")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	p := &pulse{pid: cmd.Process.Pid}
-	go func(out io.Reader) {
-		for lines := bufio.NewScanner(out); lines.Scan(); {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	program := s.spawn(cmd)
+	p := &pulse{pid: program.PID()}
+	go func() {
+		for lines := bufio.NewScanner(program.out); lines.Scan(); {
 			p.note()
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.ended = true
-	}(out)
-	s.t.Cleanup(func() {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait()
-	})
+	}()
 	return p
 }
 
@@ -154,23 +136,9 @@ func (s stage) job(host int, at *daemon, verb, name string) *pulse {
 
 // inGo runs a program that updates or watches, in this process.
 func (s stage) inGo(at *daemon, role string) *pulse {
-	dial := func(ctx context.Context, network, address string) (nc net.Conn, err error) {
-		err = testcluster.Inside(s.net.ns(s.near), func() error {
-			nc, err = new(net.Dialer).DialContext(ctx, network, address)
-			return err
-		})
-		return nc, err
-	}
 	ctx, p := s.t.Context(), &pulse{}
-	space, err := replicated.Open(ctx, at.addr(), "", replicated.WithClient(client.WithDialFunc(dial), client.WithCloseTimeout(0)))
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	s.t.Cleanup(func() { space.Close() })
-	m, err := replicated.OpenMap[int](ctx, space, "limits")
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	options := replicated.WithClient(client.WithDialFunc(s.net.dialer(s.near)), client.WithCloseTimeout(0))
+	m := openMap[int](ctx, s.t, s.open(ctx, at.addr(), "", options), "limits")
 	go func() {
 		for role == "update" && ctx.Err() == nil {
 			if m.Put(ctx, "go", 1) == nil {
@@ -263,11 +231,7 @@ var timesFaults = []timesFault{
 	{name: "cut from one peer", daemons: 3, begin: func(s stage, d *daemon) { s.net.strangers(true, d.i, d.i+1) }},
 	{name: "full disk", daemons: 3,
 		prepare: func(d *daemon) { mountState(d, "-t", "tmpfs", "-o", "size=64m", "none") },
-		begin: func(s stage, d *daemon) {
-			if os.WriteFile(d.path(".state")+"/other", make([]byte, 64<<20), 0o600) == nil {
-				s.t.Fatal("the disk is not full")
-			}
-		}},
+		begin:   func(_ stage, d *daemon) { d.fillDisk(64 << 20) }},
 	{name: "frozen disk", daemons: 3,
 		prepare: func(d *daemon) {
 			d.c.net.must("", "mkfs.ext4", "-q", d.path(".disk"), "128m")

@@ -34,7 +34,7 @@ func TestReloadTokens(t *testing.T) {
 		return answer.StatusCode == http.StatusOK
 	}
 	write("alice " + alice + "\nbob " + bob + "\n")
-	d.writeFile(d)
+	d.file("", d)
 	d.env = []string{"EVENSONG_ADMIN_LISTEN=" + address, "EVENSONG_ADMIN_TOKEN_FILE=" + d.path(".tokens")}
 	d.start()
 	o.until(d, "nothing changed", "monitor reload")

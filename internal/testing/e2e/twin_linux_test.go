@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -27,29 +26,20 @@ func twin(t *testing.T, key bool) {
 	second.as = first.name
 	c.daemons = c.daemons[:3]
 	t.Cleanup(second.kill)
-	var b strings.Builder
-	b.WriteString("Spread_Segment unicast:4803 {\n")
-	for _, d := range c.daemons {
-		fmt.Fprintf(&b, "\t%s %s\n", d.name, d.addr())
-	}
-	b.WriteString("}\n")
+	conf := unicast(c.daemons)
 	if key {
 		file := filepath.Join(c.dir, "cluster.key")
 		if out, err := exec.Command(setup.binary, "config", "key", file).CombinedOutput(); err != nil {
 			t.Fatalf("config key: %v\n%s", err, out)
 		}
-		fmt.Fprintf(&b, "ClusterKeyFile = %s\n", file)
+		conf += "ClusterKeyFile = " + file + "\n"
 	}
-	c.configured(b.String())
+	c.configured(conf)
 	c.started()
 
 	// said finds a daemon's log line with both addresses.
 	said := func(d *daemon, text string) bool {
-		log, err := os.ReadFile(d.log())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for line := range strings.Lines(string(log)) {
+		for line := range strings.Lines(d.logged()) {
 			if strings.Contains(line, text) && strings.Contains(line, first.addr()+":") && strings.Contains(line, second.addr()+":") {
 				return true
 			}
@@ -63,31 +53,17 @@ func twin(t *testing.T, key bool) {
 			said(c.daemons[0], "two daemons use the same name") && said(c.daemons[2], "two daemons use the same name")
 	})
 	time.Sleep(2 * time.Second) // longer than silence takes to mean that a daemon is gone
-	for _, d := range c.daemons {
-		if n, _ := d.installed(at); n > 0 {
-			t.Errorf("%s has changed its configuration %d times because of the second %s", d.name, n, first.name)
-		}
-	}
+	c.wantViewChanges(at, 0)
 	if n, _ := second.installed(at); n > 0 {
 		t.Errorf("the second %s has installed a configuration", first.name)
 	}
 
 	first.kill()
-	in := func(d *daemon) bool {
-		lines := logLines(d.log())
-		for i := len(lines) - 1; i >= 0; i-- {
-			if lines[i].Msg == "membership changed" {
-				return len(strings.Fields(lines[i].Members)) == 3
-			}
-		}
-		return false
-	}
+	in := func(d *daemon) bool { return len(strings.Fields(d.membership().Members)) == 3 }
 	c.until("the second daemon in the ring", func() bool { return in(second) && in(c.daemons[0]) })
 	first.start()
 	c.until("the first daemon back in the ring", func() bool {
 		return in(first) && in(c.daemons[0]) && said(second, "this daemon is excluded, because another daemon uses the same name")
 	})
-	c.settled(20 * time.Second)
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }

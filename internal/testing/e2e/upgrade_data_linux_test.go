@@ -5,19 +5,15 @@ package e2e
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
 	"os/exec"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
 	"evensong/internal/proto/data"
 	"evensong/internal/testing/testrelease"
-	"evensong/replicated"
 )
 
 // The previous release continues data of rules 2. Programs of both releases have many callers, one program holds a
@@ -42,7 +38,7 @@ func rollOldRules(t *testing.T) {
 	}
 	store := etcdUser{operator: o}
 	token := o.token(a)
-	checkLock := o.keepLock()
+	checkLock := o.keepLock(o.ctx, o.open(o.ctx, sockets(o.daemons, 0), "main"), "kept")
 	proceed := func(rules uint64) {
 		o.whole()
 		for _, crowd := range crowds {
@@ -93,49 +89,6 @@ func withRules2(t *testing.T) *operator {
 	return o
 }
 
-// keepLock lets a program that knows all daemons hold a lock. check fails if the program has lost it.
-func (o *operator) keepLock() (check func()) {
-	o.t.Helper()
-	s, err := replicated.Open(o.ctx, o.addresses(0), "main")
-	if err != nil {
-		o.t.Fatal(err)
-	}
-	o.t.Cleanup(func() { s.Close() })
-	held := make(chan struct{})
-	release := make(chan struct{})
-	ended := make(chan error, 1)
-	go func() {
-		ended <- s.Lock(o.ctx, "kept", func(ctx context.Context, _ replicated.Token) error {
-			close(held)
-			select {
-			case <-release:
-			case <-ctx.Done():
-			}
-			return context.Cause(ctx)
-		})
-	}()
-	select {
-	case <-held:
-	case err := <-ended:
-		o.fatalf("the program got no lock: %v", err)
-	}
-	return func() {
-		close(release)
-		if err := <-ended; err != nil {
-			o.fatalf("the holder has lost its lock: %v", err)
-		}
-	}
-}
-
-// addresses lists the sockets of all daemons, beginning with daemon number first.
-func (o *operator) addresses(first int) string {
-	var list []string
-	for i := range o.daemons {
-		list = append(list, "unix:"+o.daemons[(first+i)%len(o.daemons)].socket())
-	}
-	return strings.Join(list, ",")
-}
-
 // wantNoDamage checks that a daemon has logged no damage, and has kept no copy of its data.
 func (o *operator) wantNoDamage(d *daemon) {
 	o.t.Helper()
@@ -148,19 +101,12 @@ func (o *operator) wantNoDamage(d *daemon) {
 // startCrowd starts a program that prefers daemon number first. proceed waits until all its callers have made progress.
 func (o *operator) startCrowd(program string, first int, name string) (proceed func()) {
 	o.t.Helper()
-	cmd := exec.CommandContext(o.ctx, program, o.addresses(first), name)
-	cmd.Stderr = o.t.Output()
-	in, inErr := cmd.StdinPipe()
-	out, outErr := cmd.StdoutPipe()
-	if err := errors.Join(inErr, outErr, cmd.Start()); err != nil {
-		o.t.Fatal(err)
-	}
-	o.t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
+	p := o.spawn(exec.CommandContext(o.ctx, program, sockets(o.daemons, first), name))
 	return func() {
 		o.t.Helper()
-		_, err := fmt.Fprintln(in)
+		_, err := fmt.Fprintln(p.in)
 		if err == nil {
-			_, err = io.ReadFull(out, make([]byte, 1))
+			_, err = p.out.ReadByte()
 		}
 		if err != nil {
 			o.fatalf("the program %s has ended: %v", name, err)
@@ -220,9 +166,7 @@ func (o *operator) awaitComplete(d *daemon) {
 // wantNoNotices checks that a daemon reports no lost or replaced data.
 func (o *operator) wantNoNotices(d *daemon) {
 	o.t.Helper()
-	a := admin.NewClient(d.path(".admin"), admin.DialOptions{})
-	defer a.Close()
-	s, err := a.Status(o.ctx)
+	s, err := d.report()
 	if err != nil {
 		o.t.Fatal(err)
 	}
@@ -234,10 +178,7 @@ func (o *operator) wantNoNotices(d *daemon) {
 // keepAdding lets a program that knows all daemons make the updates of add, until stop is called.
 func (o *operator) keepAdding() (stop func()) {
 	o.t.Helper()
-	s, err := replicated.Open(o.ctx, o.addresses(0), "main")
-	if err != nil {
-		o.t.Fatal(err)
-	}
+	s := o.open(o.ctx, sockets(o.daemons, 0), "main")
 	adding, cancel := context.WithCancel(o.ctx)
 	var program sync.WaitGroup
 	program.Go(func() {

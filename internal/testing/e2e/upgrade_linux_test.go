@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -104,8 +103,7 @@ func rollGroups(t *testing.T) {
 	for _, l := range ledgers {
 		l.stop()
 	}
-	c.quiesce(20 * time.Second)
-	c.judge(true)
+	c.judge(20 * time.Second)
 }
 
 // stateInMemory puts the daemon's state directory into memory. So a busy disk delays no ring.
@@ -140,8 +138,7 @@ func (c *cluster) replace(d *daemon, kill bool, mover *ledger, ledgers []*ledger
 	if kill {
 		d.kill()
 	} else {
-		d.signal(syscall.SIGTERM)
-		d.await()
+		d.stop()
 	}
 	d.start()
 	c.settled(20 * time.Second)

@@ -4,9 +4,7 @@ package e2e
 
 import (
 	"bufio"
-	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -14,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testwait"
 )
 
@@ -32,26 +29,18 @@ func TestRulesBeforeUpgrade(t *testing.T) {
 	old := previous(t)
 	c := makeCluster(t, stranger+1, true)
 	c.daemons = c.daemons[:daemons]
-	conf, hosts := "EtcdListen = :2379\nSpread_Segment unicast:4803 {\n", ""
+	conf, hosts := "EtcdListen = :2379\n"+unicast(c.daemons), ""
 	for _, d := range c.daemons {
-		conf += d.name + " " + d.addr() + "\n"
 		hosts += d.addr() + ","
 	}
-	c.configured(conf + "}\n")
+	c.configured(conf)
 	for _, d := range c.daemons {
 		d.bin = old
 		d.start()
 	}
 	callEtcd := func(host int, d *daemon, path, body string) (*http.Response, error) {
-		dial := func(ctx context.Context, network, address string) (nc net.Conn, err error) {
-			err = testcluster.Inside(c.net.ns(host), func() error {
-				nc, err = new(net.Dialer).DialContext(ctx, network, address)
-				return err
-			})
-			return nc, err
-		}
-		client := http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
-		return client.Post("http://"+d.addr()+":2379/v3/"+path, "application/json", strings.NewReader(body))
+		return c.net.web(host, time.Minute).Post("http://"+d.addr()+":2379/v3/"+path, "application/json",
+			strings.NewReader(body))
 	}
 	putEtcd := func(host int, d *daemon, key string) int {
 		response, err := callEtcd(host, d, "kv/put", `{"key":"`+key+`","value":"Yg=="}`)
@@ -90,7 +79,7 @@ func TestRulesBeforeUpgrade(t *testing.T) {
 	if !events.Scan() || !strings.Contains(events.Text(), `"created":true`) {
 		t.Fatalf("the watch begins with %q, %v", events.Text(), events.Err())
 	}
-	c.configured(conf + "}\nAccessRules {\n" +
+	c.configured(conf + "AccessRules {\n" +
 		"allow read,change space=etcd from=" + c.net.addr(etcdClient) + "\n" +
 		"allow read,change from=local,unix," + hosts + c.net.addr(program) + "\n}\n")
 	for _, d := range c.daemons {
@@ -102,8 +91,7 @@ func TestRulesBeforeUpgrade(t *testing.T) {
 	}
 
 	for _, d := range c.daemons {
-		d.signal(syscall.SIGTERM)
-		d.await()
+		d.stop()
 		d.bin = ""
 		d.start()
 		want("after the upgrade of "+d.name, "rule", http.StatusForbidden)

@@ -4,7 +4,6 @@ package e2e
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -53,16 +52,17 @@ func (w *wideArea) counters() []*replicated.Counter {
 
 // wideLoad is a client and a program at each daemon, which send messages and add to one counter.
 type wideLoad struct {
-	acked   [9]atomic.Int64 // updates, by daemon
-	unknown atomic.Int64    // updates without a known outcome
-	stop    func()          // ends the load, and checks the counter at each daemon
+	tally
+	stop func() // ends the load, and checks the counter at each daemon
 }
 
 // load starts the load. Each client sends a message after each pause.
 func (w *wideArea) load(pause time.Duration) *wideLoad {
-	t, l, counters := w.t, new(wideLoad), w.counters()
+	t, l := w.t, &wideLoad{tally: tally{c: w.cluster}}
+	for _, counter := range w.counters() {
+		l.enlist(counter)
+	}
 	var work sync.WaitGroup
-	var values sync.Map
 	running, stop := context.WithCancel(t.Context())
 	t.Cleanup(work.Wait)
 	for i, m := range w.members {
@@ -74,16 +74,7 @@ func (w *wideArea) load(pause time.Duration) *wideLoad {
 		})
 		work.Go(func() {
 			for running.Err() == nil {
-				switch v, err := counters[i].Add(t.Context(), 1); {
-				case err == nil:
-					l.acked[i].Add(1)
-					if _, twice := values.LoadOrStore(v, true); twice {
-						t.Errorf("two updates made the counter %d", v)
-					}
-				case errors.Is(err, replicated.ErrUnknown):
-					l.unknown.Add(1)
-				default:
-					t.Logf("an update at d%d: %v", i+1, err)
+				if !l.add(t.Context(), i) {
 					time.Sleep(pause)
 				}
 			}
@@ -92,39 +83,13 @@ func (w *wideArea) load(pause time.Duration) *wideLoad {
 	l.stop = func() {
 		stop()
 		work.Wait()
-		var acked int64
-		for i := range l.acked {
-			acked += l.acked[i].Load()
-		}
-		for i, counter := range counters {
-			work.Go(func() {
-				if n, err := counter.Get(t.Context()); err != nil || n < acked || n > acked+l.unknown.Load() {
-					t.Errorf("the counter at d%d is %d (%v), want %d and at most %d more", i+1, n, err, acked, l.unknown.Load())
-				}
-			})
-		}
-		work.Wait()
-		t.Logf("%d messages, %d acknowledged updates, %d unknown", w.ids.Load(), acked, l.unknown.Load())
+		l.verify()
 	}
 	return l
 }
 
 // progress waits until each daemon from the first one on has acknowledged two more updates.
-func (w *wideArea) progress(l *wideLoad, first int) {
-	w.t.Helper()
-	want := make([]int64, len(l.acked))
-	for i := range want {
-		want[i] = l.acked[i].Load() + 2
-	}
-	for i, end := first, time.Now().Add(widePatience); i < len(want); time.Sleep(10 * time.Millisecond) {
-		if l.acked[i].Load() >= want[i] {
-			i++
-		} else if time.Now().After(end) {
-			w.logTails()
-			w.t.Fatalf("d%d acknowledges no updates", i+1)
-		}
-	}
-}
+func (l *wideLoad) progress(first int) { l.awaitMore(2, first, widePatience) }
 
 // TestWideCutOff: a site that is cut off under load and returns loses no update, and its clients keep their guarantees.
 func TestWideCutOff(t *testing.T) {
@@ -132,19 +97,18 @@ func TestWideCutOff(t *testing.T) {
 	w := newWideArea(t)
 	w.started()
 	l := w.load(50 * time.Millisecond)
-	w.progress(l, 0)
+	l.progress(0)
 	// The first site has the representative.
 	p := w.newProbe(w.members[3:])
 	begin := time.Now()
 	w.cutOff(0)
 	p.wait(w.cluster, begin, widePatience)
-	w.progress(l, 3)
+	l.progress(3)
 	w.cutOff()
 	w.settled(widePatience)
-	w.progress(l, 0)
+	l.progress(0)
 	l.stop()
-	w.quiesce(widePatience)
-	w.judge(true)
+	w.judge(widePatience)
 }
 
 // TestWideSteady: no view changes under load.
@@ -158,21 +122,10 @@ func TestWideSteady(t *testing.T) {
 	l := w.load(100 * time.Millisecond)
 	begin := time.Now()
 	time.Sleep(length)
-	w.progress(l, 0)
+	l.progress(0)
 	l.stop()
-	w.unchanged(begin)
-	w.quiesce(widePatience)
-	w.judge(true)
-}
-
-// unchanged fails the test if a daemon has changed its membership after a time.
-func (w *wideArea) unchanged(since time.Time) {
-	w.t.Helper()
-	for _, d := range w.daemons {
-		if n, _ := d.installed(since); n > 0 {
-			w.t.Errorf("%s has changed its membership %d times; stalls: %v", d.name, n, w.stalls(since))
-		}
-	}
+	w.wantViewChanges(begin, 0)
+	w.judge(widePatience)
 }
 
 // TestWideFigures measures a table of bench/README.md.
@@ -211,7 +164,7 @@ func TestWideFigures(t *testing.T) {
 				w.rate(senders, size)
 			}
 		}
-		w.unchanged(begin)
+		w.wantViewChanges(begin, 0)
 	})
 }
 

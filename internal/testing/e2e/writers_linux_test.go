@@ -8,7 +8,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -109,13 +108,9 @@ func (k *keepers) addWriters(size int, at []*daemon) *writers {
 	k.t.Helper()
 	ws := &writers{k: k, halt: func() {}}
 	for id := range writerCount {
-		var addresses []string
-		for i := range at {
-			addresses = append(addresses, "unix:"+at[(id+i)%len(at)].socket())
-		}
 		w := &writer{id: id, keys: size / valueBytes / writerCount}
 		var err error
-		w.space, w.values, err = w.open(k.t.Context(), strings.Join(addresses, ","))
+		w.space, w.values, err = w.open(k.t.Context(), sockets(at, id))
 		if err != nil {
 			k.fatalf("writer %d: %v", id, err)
 		}
