@@ -98,9 +98,6 @@ func (d *deployments) withCluster(ctx context.Context, system system, s setting,
 	if err == nil {
 		err = use(c)
 	}
-	for _, m := range c.members {
-		m.signal(syscall.SIGKILL) // a silent member would delay the stop
-	}
 	return c.explain(err)
 }
 

@@ -6,7 +6,7 @@
 //
 //	go run -C bench ./consensus deployments -o markdown
 //	go run -C bench ./consensus deployments -parts latency -in 3-1ms -writes 5 -system evensong
-//	go run -C bench ./consensus deployments -parts etcd -profile /tmp/profiles
+//	go run -C bench ./consensus deployments -parts etcd
 //
 // All members run on this machine. With hashicorp/raft and with the system "embedded", the calling program is the
 // member. With "evensong" it has a separate daemon, and with etcd a server. The systems "port" and "port-lease" are

@@ -34,9 +34,9 @@ func latencyTable(kind, mode string) string { return kind + " in " + mode + " mo
 type entry struct {
 	Table, Row, Column string
 	Values             []float64 // the cell shows their median
-	Tail               []float64 `json:",omitempty"` // and after a slash, the 99th percentile of these
-	Beside             []float64 `json:",omitempty"` // or after a slash, the median of these
-	ShowsRange         bool      `json:",omitempty"` // the cell also shows the lowest and the highest value
+	Tail               []float64 // and after a slash, the 99th percentile of these
+	Beside             []float64 // or after a slash, the median of these
+	ShowsRange         bool      // the cell also shows the lowest and the highest value
 }
 
 func single(table, row, column string, value float64) entry {

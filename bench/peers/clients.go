@@ -14,6 +14,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/testwire"
 )
 
 const (
@@ -93,46 +94,13 @@ type viewer struct {
 // newViewer opens a session, and reads until the connection ends.
 func newViewer(conn net.Conn, user string) (*viewer, error) {
 	_ = conn.SetDeadline(time.Now().Add(patience)) // the next call fails too
-	hello := frame.Connect{Version: frame.Ours, User: user, Flags: frame.FlagMembership}
-	choice, err := frame.AppendAuthChoice(nil, frame.AuthNull)
-	if err != nil {
-		return nil, err
-	}
-	v := &viewer{conn: conn}
-	in := bufio.NewReader(conn)
-	err = exchange(conn, in, hello.Append(nil), func(answer []byte) (int, frame.Code) {
-		_, n, code := frame.ParseAuthList(answer)
-		return n, code
-	})
-	if err == nil {
-		err = exchange(conn, in, choice, func(answer []byte) (n int, code frame.Code) {
-			_, v.private, n, code = frame.ParseAccept(answer, frame.Ours)
-			return n, code
-		})
-	}
+	private, err := testwire.Handshake(conn, user)
 	if err != nil {
 		return nil, fmt.Errorf("connect %s: %w", user, err)
 	}
-	go func() { v.lost.Store(new(v.read(in))) }()
+	v := &viewer{conn: conn, private: private}
+	go func() { v.lost.Store(new(v.read(bufio.NewReader(conn)))) }()
 	return v, conn.SetDeadline(time.Time{})
-}
-
-// exchange sends a request of the handshake, and reads until parse finds a whole answer.
-func exchange(out io.Writer, in io.ByteReader, request []byte, parse func([]byte) (int, frame.Code)) error {
-	_, err := out.Write(request)
-	for answer := []byte(nil); err == nil; {
-		n, code := parse(answer)
-		if code != 0 {
-			return code
-		}
-		if n > 0 {
-			return nil
-		}
-		var next byte
-		next, err = in.ReadByte()
-		answer = append(answer, next)
-	}
-	return err
 }
 
 func (v *viewer) read(in io.Reader) error {

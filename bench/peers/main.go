@@ -84,9 +84,8 @@ func main() {
 
 // systemsHelp explains the flags -what and -against.
 var systemsHelp = strings.Join(names(), ", ") + `.
-Options follow with +: evensong+SERVICE (fifo, causal, agreed, safe), evensong+unicast, evensong+loss=0.01 (each daemon
-drops this share of its datagrams), evensong+--FLAG=VALUE of serve, evensong+binary=PROGRAM,
-corosync-TRANSPORT+SETTING=VALUE of totem or system. corosync is the best of -sweep with all transports`
+Options follow with +: evensong+safe, evensong+loss=0.01 (each daemon drops this share of its datagrams),
+evensong+binary=PROGRAM, corosync-TRANSPORT+SETTING=VALUE of totem. corosync is the best of -sweep with all transports`
 
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.parts, "parts", pairsPart, "`PARTS` to measure: pairs (of systems), rings, start (the first row "+

@@ -24,7 +24,7 @@ func parse(args ...string) (*options, error) {
 func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{ // want: part of the error
 		"-against corosync-udpu":                                "",
-		"-what evensong+safe,evensong+unicast+--window=100":     "",
+		"-what evensong+safe,evensong+binary=OLD":               "",
 		"-against evensong,raw-multicast -measure ping,idle":    "",
 		"-sweep default,window_size=100+netmtu=8000 -time 2s":   "",
 		"-what evensong+loss=0.01 -against evensong -nodes 1,8": "",
@@ -53,13 +53,13 @@ func TestFlags(t *testing.T) {
 }
 
 func TestCorosyncConf(t *testing.T) {
-	s, err := parseSystem("corosync-udp+window_size=300+sched_rr=yes")
+	s, err := parseSystem("corosync-udp+window_size=300")
 	if err != nil {
 		t.Fatal(err)
 	}
 	conf := corosyncConf(s, 1, 2)
 	for _, want := range []string{
-		"    transport: udp\n", "    window_size: 300\n", "bindnetaddr: 10.99.0.2\n", "system {\n    sched_rr: yes\n}",
+		"    transport: udp\n", "    window_size: 300\n", "bindnetaddr: 10.99.0.2\n", "system {\n    sched_rr: no\n}",
 		"nodeid: 1\n        name: n1\n        ring0_addr: 10.99.0.1\n", "nodeid: 2\n        name: n2\n        ring0_addr: 10.99.0.2\n",
 	} {
 		if !strings.Contains(conf, want) {
@@ -84,7 +84,6 @@ func TestReport(t *testing.T) {
 			"| idle | 2.00 | 1.00 to 9.00 (3) |",
 		},
 		"text": {"2.00 to 3.00 (3)"},
-		"json": {"\"Median\": 2\n"},
 	} {
 		var b bytes.Buffer
 		if err := run.Write(&b, format, &r); err != nil {

@@ -17,7 +17,7 @@ type row struct {
 	First, Second []float64 // of each pair
 	Ratio         []float64
 	Median        float64 // of the ratios
-	Wanted        int     `json:",omitempty"` // number of pairs without the interrupt
+	Wanted        int     // number of pairs without the interrupt
 }
 
 // ratio computes the ratios of all pairs.
@@ -51,11 +51,11 @@ type figure struct {
 type result struct {
 	run.Origin
 	Rows        []row
-	Sweep       []swept  `json:",omitempty"`
-	Figures     []figure `json:",omitempty"`
-	Failed      []string `json:",omitempty"` // measurements that failed
-	Problems    []string `json:",omitempty"` // faults of Evensong that a complete measurement has shown
-	Interrupted bool     `json:",omitempty"` // some measurements are missing
+	Sweep       []swept
+	Figures     []figure
+	Failed      []string // measurements that failed
+	Problems    []string // faults of Evensong that a complete measurement has shown
+	Interrupted bool     // some measurements are missing
 }
 
 // add adds a run to a figure.
@@ -73,8 +73,6 @@ const interrupted = "interrupted: the other comparisons are missing"
 // empty reports whether nothing was measured.
 func (r *result) empty() bool { return len(r.Rows)+len(r.Sweep)+len(r.Figures) == 0 }
 
-var titles = []string{"nodes", "bytes", "first", "second", "figure", "first", "second", "ratio", "least to most (of)"}
-
 func (r *row) cells() []string {
 	return []string{fmt.Sprint(r.Nodes), fmt.Sprint(r.Bytes), r.What, r.Against, r.Figure,
 		run.Number(run.Median(r.First)), run.Number(run.Median(r.Second)), run.Number(r.Median), r.spread()}
@@ -82,41 +80,21 @@ func (r *row) cells() []string {
 
 // tables returns all tables with content.
 func (r *result) tables() []run.Table {
-	rows := func(list []row) (t run.Table) {
-		for i := range list {
-			t = append(t, list[i].cells())
-		}
-		return t
+	pairs := run.Table{{"nodes", "bytes", "first", "second", "figure", "first", "second", "ratio", "least to most (of)"}}
+	for _, x := range r.Rows {
+		pairs = append(pairs, x.cells())
 	}
-	var sweep run.Table
-	for i := range r.Sweep {
-		sweep = append(sweep, r.Sweep[i].cells())
+	sweep := run.Table{{"nodes", "bytes", "sweep", rateFigure}}
+	for _, s := range r.Sweep {
+		sweep = append(sweep, []string{fmt.Sprint(s.Nodes), fmt.Sprint(s.Bytes), s.System, run.Number(s.Rate)})
 	}
-	var figures run.Table
+	figures := run.Table{{"figure", "median", "least to most (of)"}}
 	for _, f := range r.Figures {
 		least, most := run.Number(slices.Min(f.Values)), run.Number(slices.Max(f.Values))
 		spread := fmt.Sprintf("%s to %s (%d)", least, most, len(f.Values))
 		figures = append(figures, []string{f.What, run.Number(run.Median(f.Values)), spread})
 	}
-	var tables []run.Table
-	for _, t := range []struct {
-		titles []string
-		rows   run.Table
-	}{{titles, rows(r.Rows)}, {sweepTitles, sweep}, {figureTitles, figures}} {
-		if len(t.rows) > 0 {
-			tables = append(tables, append(run.Table{t.titles}, t.rows...))
-		}
-	}
-	return tables
-}
-
-var (
-	sweepTitles  = []string{"nodes", "bytes", "sweep", "messages/s per receiver"}
-	figureTitles = []string{"figure", "median", "least to most (of)"}
-)
-
-func (s *swept) cells() []string {
-	return []string{fmt.Sprint(s.Nodes), fmt.Sprint(s.Bytes), s.System, run.Number(s.Rate)}
+	return slices.DeleteFunc([]run.Table{pairs, sweep, figures}, func(t run.Table) bool { return len(t) == 1 })
 }
 
 // Markdown implements run.Result.

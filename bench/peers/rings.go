@@ -94,15 +94,12 @@ func (r *ring) configure(ctx context.Context) error {
 		os.WriteFile(key, []byte(seal.Format(seal.Draw())+"\n"), 0o600))
 }
 
-// stop kills all daemons at once, because each orderly end would make the others form a ring. With -profile, it
-// stops them by SIGTERM, because a killed daemon writes no profile.
+// stop kills all daemons at once, because each orderly end would make the others form a ring.
 func (r *ring) stop() {
 	var all sync.WaitGroup
 	for _, d := range r.daemons {
 		d.Admin.Close()
-		if r.bench.IsProfiling() {
-			all.Go(d.Child.Stop)
-		} else if d.Child != nil {
+		if d.Child != nil {
 			all.Go(d.Kill)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -24,10 +25,9 @@ type system struct {
 	text    string
 	name    string
 	service string   // what its members send with
-	unicast bool     // evensong: one copy for each daemon in place of multicast
 	loss    string   // evensong: share of the datagrams that each daemon drops
 	binary  string   // evensong: another program instead of -binary
-	options []string // evensong: further flags of "evensong serve"; corosync: settings of totem or system, NAME=VALUE
+	options []string // corosync: settings of totem, NAME=VALUE
 }
 
 const (
@@ -82,8 +82,6 @@ func (s *system) option(w string) error {
 	switch {
 	case run.Services[w] != 0:
 		s.service = w
-	case w == "unicast":
-		s.unicast = true
 	case key == "loss":
 		s.loss = value
 		if v, err := strconv.ParseFloat(value, 64); err != nil || !(v >= 0 && v < 1) {
@@ -91,8 +89,6 @@ func (s *system) option(w string) error {
 		}
 	case key == "binary":
 		s.binary = value
-	case strings.HasPrefix(w, "--"):
-		s.options = append(s.options, w)
 	default:
 		return errNoOption
 	}
@@ -107,13 +103,6 @@ type cluster struct {
 }
 
 func address(i int) string { return testcluster.Address(i) }
-
-func addresses(n int) (a []string) {
-	for i := range n {
-		a = append(a, address(i))
-	}
-	return a
-}
 
 // starts is how often another system may fail to start. corosync with large windows and packets sometimes fails an
 // assertion of its own while its first members connect. Evensong has one chance.
@@ -197,7 +186,7 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 		return err
 	}
 	segment := "239.192.7.1:4803"
-	if s.unicast || n == 1 {
+	if n == 1 {
 		segment = "unicast:4803"
 	}
 	conf := "Spread_Segment " + segment + " {\n"
@@ -212,7 +201,6 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 	for i := range n {
 		args := []string{cmp.Or(s.binary, program), "serve", "-n", fmt.Sprint("d", i+1), "-c", file, "--unix-socket", socket(i),
 			"--bind", address(i), "--admin-socket", "none", "--log-level", "warn"}
-		args = append(args, s.options...)
 		if err := b.daemon(c, i, []string{"EVENSONG_LOSS=" + s.loss}, args...); err != nil {
 			return err
 		}
@@ -266,19 +254,11 @@ func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) 
 // real-time priority, because the daemons would then take all time from their clients.
 func corosyncConf(s system, i, n int) string {
 	transport := strings.TrimPrefix(s.name, corosync+"-")
-	var t, sys strings.Builder
+	var t strings.Builder
 	fmt.Fprintf(&t, "    version: 2\n    cluster_name: bench\n    transport: %s\n    crypto_cipher: none\n    crypto_hash: none\n", transport)
-	rr := "no"
 	for _, o := range s.options {
 		k, v, _ := strings.Cut(o, "=")
-		switch k {
-		case "sched_rr":
-			rr = v
-		case "qb_ipc_type", "priority":
-			fmt.Fprintf(&sys, "    %s: %s\n", k, v)
-		default:
-			fmt.Fprintf(&t, "    %s: %s\n", k, v)
-		}
+		fmt.Fprintf(&t, "    %s: %s\n", k, v)
 	}
 	if transport == "udp" {
 		fmt.Fprintf(&t, "    interface {\n        linknumber: 0\n        bindnetaddr: %s\n        mcastaddr: 239.192.8.1\n        mcastport: 5405\n    }\n", address(i))
@@ -287,8 +267,8 @@ func corosyncConf(s system, i, n int) string {
 	for k := range n {
 		fmt.Fprintf(&nodes, "    node {\n        nodeid: %d\n        name: n%[1]d\n        ring0_addr: %s\n    }\n", k+1, address(k))
 	}
-	return fmt.Sprintf("totem {\n%s}\nnodelist {\n%s}\nlogging {\n    to_stderr: yes\n    to_syslog: no\n    to_logfile: no\n}\nsystem {\n    sched_rr: %s\n%s}\n",
-		t.String(), nodes.String(), rr, sys.String())
+	return fmt.Sprintf("totem {\n%s}\nnodelist {\n%s}\n", t.String(), nodes.String()) +
+		"logging {\n    to_stderr: yes\n    to_syslog: no\n    to_logfile: no\n}\nsystem {\n    sched_rr: no\n}\n"
 }
 
 func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error {
@@ -298,7 +278,9 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 	}
 	for i := range n {
 		args := []string{member, strings.TrimPrefix(s.name, "raw-"), "239.192.9.1", "7000", fmt.Sprint(i)}
-		args = append(args, addresses(n)...)
+		for k := range n {
+			args = append(args, address(k))
+		}
 		err = b.member(c, c.net.In(i, args...)...)
 		if err != nil {
 			return err
@@ -316,19 +298,10 @@ func (b *bench) compile(ctx context.Context, name string, libraries ...string) (
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}
-	files, err := sources.ReadDir("c")
-	if err != nil {
+	dir := program + ".source"
+	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, sources)); err != nil { // an earlier call may have failed
 		return "", err
 	}
-	for _, f := range files {
-		data, err := sources.ReadFile("c/" + f.Name())
-		if err != nil {
-			return "", err
-		}
-		if err := os.WriteFile(filepath.Join(b.Dir, f.Name()), data, 0o644); err != nil {
-			return "", err
-		}
-	}
-	args := append([]string{"-std=c11", "-O2", "-Wall", "-o", program, filepath.Join(b.Dir, "load.c"), filepath.Join(b.Dir, name+".c")}, libraries...)
-	return program, run.Command(ctx, "", append([]string{"gcc"}, args...)...)
+	args := []string{"-std=c11", "-O2", "-Wall", "-o", program, dir + "/c/load.c", dir + "/c/" + name + ".c"}
+	return program, testcluster.Finish(exec.CommandContext(ctx, "gcc", append(args, libraries...)...))
 }

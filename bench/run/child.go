@@ -48,13 +48,6 @@ func Self() string {
 // configure a daemon, and env.
 func (b *Bench) Start(dir, name string, env []string, args ...string) (*Child, error) {
 	cmd := testcluster.Command(args, env...)
-	if b.profile != "" {
-		file := name + ".pprof"
-		if dir != b.Dir {
-			file = filepath.Base(dir) + "-" + file
-		}
-		cmd.Env = append(cmd.Env, profileVariable+"="+filepath.Join(b.profile, file))
-	}
 	out, childOut, err := os.Pipe() // Wait would close a StdoutPipe, and lose unread lines
 	if err != nil {
 		return nil, err

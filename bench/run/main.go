@@ -12,9 +12,7 @@ import (
 	"io"
 	"iter"
 	"os"
-	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,7 +23,6 @@ import (
 	"golang.org/x/term"
 
 	"evensong/internal/cli"
-	"evensong/internal/cli/bench"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 )
@@ -54,9 +51,9 @@ type Bench struct {
 	Dir    string // for files of this run; Main removes it
 	Origin Origin
 
-	output, binary, profile string
-	rings                   int         // started so far
-	ports                   []io.Closer // the reservations last until the program ends
+	output, binary string
+	rings          int         // started so far
+	ports          []io.Closer // the reservations last until the program ends
 }
 
 // Main is the main function of a measuring program. It ends the process with status 2 for wrong arguments, and 1 for
@@ -78,22 +75,13 @@ func Main(name string, p Program, roles map[string]Role) {
 	}
 }
 
-// profileVariable names the file for the CPU profile of a role. "evensong serve" has the same variable.
-const profileVariable = "EVENSONG_CPUPROFILE"
-
-// IsProfiling reports whether the children write CPU profiles.
-func (b *Bench) IsProfiling() bool { return b.profile != "" }
-
 // play is the life of a child. It returns the exit status.
 func play(name string, r Role) int {
 	signal.Ignore(syscall.SIGTERM) // Child.Stop also ends the input
 	args := os.Args[2:]
 	err := fmt.Errorf("%s itself starts this role", name)
 	if len(args) == r.Args {
-		var stop func() error
-		if stop, err = bench.Profile(os.Getenv(profileVariable)); err == nil {
-			err = errors.Join(r.Run(context.Background(), args, os.Stdin, os.Stdout), stop())
-		}
+		err = r.Run(context.Background(), args, os.Stdin, os.Stdout)
 	}
 	if err == nil {
 		return 0
@@ -109,9 +97,8 @@ func play(name string, r Role) int {
 func (b *Bench) Parse(p Program, args []string, stderr io.Writer) error {
 	f := flag.NewFlagSet("", flag.ContinueOnError)
 	f.SetOutput(stderr)
-	f.StringVar(&b.output, "o", "text", "output: text, markdown, json")
+	f.StringVar(&b.output, "o", "text", "output: text or markdown")
 	f.StringVar(&b.binary, "binary", "", "evensong program to measure (default: built from this checkout)")
-	f.StringVar(&b.profile, "profile", "", "write CPU profiles of all daemons and clients to `DIR`")
 	f.BoolVar(&b.Off, "quiet", false, "no progress")
 	p.Flags(f)
 	if err := f.Parse(args); err != nil {
@@ -120,8 +107,8 @@ func (b *Bench) Parse(p Program, args []string, stderr io.Writer) error {
 	switch {
 	case f.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", f.Arg(0))
-	case !slices.Contains([]string{"text", "markdown", "json"}, b.output):
-		return fmt.Errorf("-o %s: want text, markdown or json", b.output)
+	case b.output != "text" && b.output != "markdown":
+		return fmt.Errorf("-o %s: want text or markdown", b.output)
 	}
 	return p.Check()
 }
@@ -133,14 +120,6 @@ func (b *Bench) run(p Program, name string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(b.Dir)
-	if b.profile != "" {
-		if b.profile, err = filepath.Abs(b.profile); err == nil {
-			err = os.MkdirAll(b.profile, 0o755)
-		}
-		if err != nil {
-			return err
-		}
-	}
 	b.W, b.terminal = os.Stderr, term.IsTerminal(int(os.Stderr.Fd()))
 	b.Origin = from(ctx, name)
 	r, err := p.Measure(ctx, b)
@@ -172,13 +151,6 @@ func (b *Bench) Port() (int, error) {
 	port, guard, err := testport.Claim()
 	b.ports = append(b.ports, guard)
 	return port, err
-}
-
-// Command runs a program in a directory until it ends. An error has its output.
-func Command(ctx context.Context, dir string, args ...string) error {
-	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir = dir
-	return testcluster.Finish(cmd)
 }
 
 // List declares a flag with values between commas. parse reads one of them.

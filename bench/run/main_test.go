@@ -31,11 +31,11 @@ func TestParse(t *testing.T) {
 		words     []string
 	}{
 		{"", "", []int{1, 2}, []string{"a"}},
-		{"-n 3 -w b,a -o json", "", []int{3}, []string{"b", "a"}},
+		{"-n 3 -w b,a -o markdown", "", []int{3}, []string{"b", "a"}},
 		{"-n 1,10", "want numbers from 1 to 9", nil, nil},
 		{"-n 1,2,01", "01 is there twice", nil, nil},
 		{"-w c", "want some of a,b", nil, nil},
-		{"-o xml", "-o xml: want text, markdown or json", nil, nil},
+		{"-o xml", "-o xml: want text or markdown", nil, nil},
 		{"all", `unexpected argument "all"`, nil, nil},
 	} {
 		p := &program{}

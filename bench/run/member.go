@@ -229,7 +229,7 @@ func (m *member) receive(ctx context.Context, data []byte) error {
 const group = "bench"
 
 // Services are those that a member can send with.
-var Services = map[string]client.Service{"fifo": client.FIFO, "causal": client.Causal, "agreed": client.Agreed, "safe": client.Safe}
+var Services = map[string]client.Service{"agreed": client.Agreed, "safe": client.Safe}
 
 // EvensongMember is the role of a member that is a client of a daemon. The arguments are the daemon's address, and
 // those of Member.

@@ -4,7 +4,6 @@ package run
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
 	"os"
@@ -51,22 +50,16 @@ func commit(ctx context.Context) string {
 	return id
 }
 
-// Result is what a program measured. Its JSON has all data.
+// Result is what a program measured.
 type Result interface {
 	Markdown() string
 	Text() string // for a terminal
 }
 
-// Write writes r as "json", "markdown" or "text".
+// Write writes r as "markdown" or "text".
 func Write(w io.Writer, format string, r Result) error {
 	text := r.Text
-	switch format {
-	case "json":
-		e := json.NewEncoder(w)
-		e.SetIndent("", "  ")
-		e.SetEscapeHTML(false)
-		return e.Encode(r)
-	case "markdown":
+	if format == "markdown" {
 		text = r.Markdown
 	}
 	_, err := io.WriteString(w, text())

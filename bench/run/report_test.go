@@ -10,10 +10,7 @@ import (
 )
 
 // sample is a result of two tables.
-type sample struct {
-	Origin
-	Rows []int
-}
+type sample struct{ Origin }
 
 var sampleTables = []Table{{{"figure", "value"}, {"größer", "1"}}, {{"n"}, {"1 000"}, {"20"}}}
 
@@ -21,11 +18,11 @@ func (s *sample) Markdown() string { return s.InMarkdown(sampleTables...) + "\ne
 func (s *sample) Text() string     { return s.InText(sampleTables...) + "\nend\n" }
 
 func TestWrite(t *testing.T) {
-	s := sample{Origin{Machine: "m", Commit: "c", Options: "go run -a <b", Time: time.Unix(0, 0).UTC()}, []int{7}}
+	s := sample{Origin{Machine: "m", Commit: "c", Options: "go run -a", Time: time.Unix(0, 0).UTC()}}
 	for format, want := range map[string]string{
 		"markdown": `Machine: m. Commit c, 1970-01-01. Command:
 
-    go run -a <b
+    go run -a
 
 | figure | value |
 | --- | --- |
@@ -48,16 +45,6 @@ n    $
 20   $
 
 end
-`,
-		"json": `{
-  "Machine": "m",
-  "Commit": "c",
-  "Options": "go run -a <b",
-  "Time": "1970-01-01T00:00:00Z",
-  "Rows": [
-    7
-  ]
-}
 `,
 	} {
 		var b strings.Builder
