@@ -40,22 +40,18 @@ type Stats struct {
 	ClientBytesIn, ClientBytesOut atomic.Uint64
 	ClientWritesNoMemory          atomic.Uint64 // writes refused because the kernel was short of memory, and repeated
 	// sessions not read, because the machine accepts no input; can decrease
-	ClientsPaused                   atomic.Int64
-	ClientsBlocked                  atomic.Int64           // sessions with a peer that does not read at present; can decrease
-	DataWrites                      atomic.Uint64          // of replicated data, to disk
-	DataWriteTime                   atomic.Int64           // that they took
-	DataRepairs                     atomic.Uint64          // of damaged files in the state directory
-	DataError                       atomic.Pointer[string] // of the last write of replicated data; nil: it succeeded
-	NotesSuppressed, NotesLost      atomic.Uint64          // log lines omitted by the rate limit; lost in a slow log
-	longestStall, lastStall, stalls atomic.Int64
+	ClientsPaused              atomic.Int64
+	ClientsBlocked             atomic.Int64           // sessions with a peer that does not read at present; can decrease
+	DataWrites                 atomic.Uint64          // of replicated data, to disk
+	DataWriteTime              atomic.Int64           // that they took
+	DataRepairs                atomic.Uint64          // of damaged files in the state directory
+	DataError                  atomic.Pointer[string] // of the last write of replicated data; nil: it succeeded
+	NotesSuppressed, NotesLost atomic.Uint64          // log lines omitted by the rate limit; lost in a slow log
+	longestStall, stalls       atomic.Int64
 }
 
 // Stalls is how often the process got no processor time for longer than half the token timeout.
 func (s *Stats) Stalls() int64 { return s.stalls.Load() }
 
-// LongestStall is the longest time for which the process got no processor time, LastStall the most recent one that
-// counted. Both are zero if there was none.
+// LongestStall is the longest time for which the process got no processor time, or zero if there was none.
 func (s *Stats) LongestStall() time.Duration { return time.Duration(s.longestStall.Load()) }
-
-// LastStall is described with LongestStall.
-func (s *Stats) LastStall() time.Duration { return time.Duration(s.lastStall.Load()) }

@@ -87,7 +87,6 @@ func (w *watchdog) overslept(over time.Duration) {
 	if over > w.limit() && isNew {
 		w.endedAt = time.Now()
 		w.stats.stalls.Add(1)
-		w.stats.lastStall.Store(int64(over))
 		w.late(over)
 	}
 }

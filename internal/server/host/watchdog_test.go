@@ -48,8 +48,8 @@ func TestWatchdog(t *testing.T) {
 	}
 	close(stop)
 	<-done
-	if stats.Stalls() == 0 || stats.LongestStall() < stats.LastStall() || stats.LastStall() <= 0 {
-		t.Errorf("stalls %d, longest %v, last %v", stats.Stalls(), stats.LongestStall(), stats.LastStall())
+	if stats.Stalls() == 0 || stats.LongestStall() <= 0 {
+		t.Errorf("stalls %d, longest %v", stats.Stalls(), stats.LongestStall())
 	}
 }
 
@@ -78,8 +78,8 @@ func TestWatchdogRests(t *testing.T) {
 		}
 		w.rest()
 		w.overslept(time.Second)
-		if lates.Load() != 1 || stats.Stalls() != 1 || stats.LastStall() != time.Second || stats.LongestStall() != time.Second {
-			t.Errorf("%d stalls, the last of %v, the longest of %v", stats.Stalls(), stats.LastStall(), stats.LongestStall())
+		if lates.Load() != 1 || stats.Stalls() != 1 || stats.LongestStall() != time.Second {
+			t.Errorf("%d stalls, the longest of %v", stats.Stalls(), stats.LongestStall())
 		}
 		close(stop)
 	})
