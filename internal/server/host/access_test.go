@@ -3,7 +3,6 @@
 package host_test
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,7 +12,6 @@ import (
 	"reflect"
 	"runtime"
 	"strings"
-	"sync"
 	"testing"
 
 	"evensong/client"
@@ -26,46 +24,92 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// logBuffer is a log that may be read while the daemon writes.
-type logBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
+// served is a real daemon on sockets.
+type served struct {
+	t                 *testing.T
+	host              *setup.Daemon
+	log               *host.LogBuffer // complete after the daemon's end
+	operator          *admin.Client
+	tcp, unix, socket string // for clients, and for operators
 }
 
-func (l *logBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(p)
+func newServed(t *testing.T) *served {
+	s := &served{t: t, log: &host.LogBuffer{}, unix: filepath.Join(testcluster.ShortDir(t), "s")}
+	s.socket = s.unix + ".admin"
+	s.operator = admin.NewClient(s.socket, admin.DialOptions{})
+	return s
 }
 
-func (l *logBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
-// serve starts a real daemon with directives of a configuration file. It returns the client addresses for TCP and for
-// the Unix socket, and the log, which is complete after stop.
-func serve(t *testing.T, directives string) (tcp, unix string, log *logBuffer, stop func()) {
+// serve starts daemon a with directives of a configuration file. edits change the result of the file.
+func serve(t *testing.T, loop host.LoopKind, directives string, edits ...func(*config.Config)) *served {
 	t.Helper()
-	c, err := config.Parse("test.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\n"+directives))
+	s := newServed(t)
+	c := parse(t, "Spread_Segment unicast { a 127.0.0.1 }\n"+directives)
+	c.Local.UnixSockets, c.Local.Listen, c.Admin.Socket = []string{s.unix}, []string{"127.0.0.1:0"}, s.socket
+	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
+	c.Log.Priority = "pDEBUG"
+	for _, edit := range edits {
+		edit(c)
+	}
+	logger := slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: c.Log.Level()}))
+	s.host = testdaemon.OnSockets(t).Serve(*c, 0, logger, func(c *setup.Config) { c.Loop = loop })
+	s.tcp = s.host.ListenAddrs()[0].String()
+	t.Cleanup(func() {
+		s.operator.Close()
+		if err := s.host.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return s
+}
+
+// awaitLog waits until the log has a text. The loop only queues its lines, and another goroutine writes them.
+func (s *served) awaitLog(text string) {
+	s.t.Helper()
+	testwait.Until(s.t, func() bool { return strings.Contains(s.log.String(), text) }, text, " in\n", s.log)
+}
+
+// connect returns a client of the daemon, and fails the test if the daemon refuses it.
+func (s *served) connect(scheme string, opts ...client.Option) *client.Conn {
+	s.t.Helper()
+	c, err := dial(s.t, scheme+s.tcp, opts...)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return c
+}
+
+// join returns a client that has joined a group, and gets no views.
+func (s *served) join(group string) *client.Conn {
+	s.t.Helper()
+	c := s.connect("evensong://", client.WithMembership(false))
+	if _, err := c.JoinAcked(testwait.Context(s.t), group); err != nil {
+		s.t.Fatal(err)
+	}
+	return c
+}
+
+// next returns the next event of a client that has type E.
+func next[E client.Event](t *testing.T, c *client.Conn) E {
+	t.Helper()
+	for ctx := testwait.Context(t); ; {
+		ev, err := c.Next(ctx)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if e, ok := ev.(E); ok {
+			return e
+		}
+	}
+}
+
+func parse(t *testing.T, text string) *config.Config {
+	t.Helper()
+	c, err := config.Parse("test.conf", []byte(text))
 	if err != nil {
 		t.Fatal(err)
 	}
-	unix = filepath.Join(testcluster.ShortDir(t), "s")
-	c.Local.UnixSockets, c.Local.Listen = []string{unix}, []string{"127.0.0.1:0"}
-	c.Admin.Socket = unix + ".admin"
-	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
-	log = &logBuffer{}
-	logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	d := testdaemon.OnSockets(t).Serve(c, 0, logger)
-	stop = func() {
-		if err := d.Close(); err != nil {
-			t.Error(err)
-		}
-	}
-	t.Cleanup(stop)
-	return d.ListenAddrs()[0].String(), "unix:" + unix, log, stop
+	return &c
 }
 
 func dial(t *testing.T, addr string, opts ...client.Option) (*client.Conn, error) {
@@ -81,10 +125,15 @@ func dial(t *testing.T, addr string, opts ...client.Option) (*client.Conn, error
 func file(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "file")
+	writeFile(t, path, text)
+	return path
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return path
 }
 
 // TestMethodsEndToEnd: our client logs in at a real daemon by each method, or does not.
@@ -107,8 +156,8 @@ func TestMethodsEndToEnd(t *testing.T) {
 		{"password required, not sent", "AllowedAuthMethods = \"NULL PWORD\" RequiredAuthMethods = PWORD AccessPasswordFile = " + passwords, []client.Option{client.WithAuth(client.AuthNull())}, false, false},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			tcp, unix, _, _ := serve(t, row.conf)
-			for addr, want := range map[string]bool{tcp: row.tcp, unix: row.unix} {
+			s := serve(t, host.LoopAuto, row.conf)
+			for addr, want := range map[string]bool{s.tcp: row.tcp, "unix:" + s.unix: row.unix} {
 				if strings.HasPrefix(addr, "unix:") && runtime.GOOS == "windows" {
 					continue
 				}
@@ -129,7 +178,8 @@ func TestLongPasswords(t *testing.T) {
 		t.Fatal(err)
 	}
 	passwords := file(t, "patroni:"+hash+"\n"+long+":"+hash+"\nold:abJnggxhB/yWI\n"+short+"\n")
-	tcp, _, _, _ := serve(t, `AllowedAuthMethods = PWORD RequiredAuthMethods = PWORD AccessPasswordFile = `+passwords)
+	const methods = "AllowedAuthMethods = PWORD RequiredAuthMethods = PWORD "
+	s := serve(t, host.LoopAuto, methods+"AccessPasswordFile = "+passwords)
 	for _, row := range []struct {
 		user, password string
 		want           bool
@@ -143,7 +193,7 @@ func TestLongPasswords(t *testing.T) {
 		{"old", "password", true},
 		{"old", "password-and-more", true},
 	} {
-		for _, addr := range []string{tcp, "evensong://" + tcp} {
+		for _, addr := range []string{s.tcp, "evensong://" + s.tcp} {
 			_, err := dial(t, addr, client.WithAuth(client.AuthPassword(row.user, row.password)))
 			if (err == nil) != row.want || err != nil && !errors.Is(err, client.ErrAuth) {
 				t.Errorf("%s with %q at %s: %v", row.user, row.password, addr, err)
@@ -154,11 +204,9 @@ func TestLongPasswords(t *testing.T) {
 
 // TestAssembleRefusesAccess: a daemon does not start if a configured file is missing.
 func TestAssembleRefusesAccess(t *testing.T) {
-	c, err := config.Parse("test.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\nAllowedAuthMethods = IP\nAccessIPFile = "+filepath.Join(t.TempDir(), "none")))
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, _, err = setup.Assemble(&c, 0, slog.New(slog.DiscardHandler))
+	missing := filepath.Join(t.TempDir(), "none")
+	c := parse(t, "Spread_Segment unicast { a 127.0.0.1 }\nAllowedAuthMethods = IP\nAccessIPFile = "+missing)
+	_, _, err := setup.Assemble(c, 0, slog.New(slog.DiscardHandler))
 	if !errors.Is(err, host.ErrConfig) || !strings.Contains(err.Error(), "test.conf:3: error: authentication method IP: open") {
 		t.Errorf("got %v", err)
 	}
@@ -166,7 +214,7 @@ func TestAssembleRefusesAccess(t *testing.T) {
 
 // TestRulesEndToEnd: our client gets refused messages back from a real daemon, and other clients never see them.
 func TestRulesEndToEnd(t *testing.T) {
-	tcp, unix, log, stop := serve(t, fmt.Sprintf(`
+	s := serve(t, host.LoopAuto, fmt.Sprintf(`
 AccessRules {
     deny  open       user=mallory
     allow all        uid=%d user=root
@@ -175,17 +223,11 @@ AccessRules {
     deny  multicast  group=news
     deny  send       group="#bob#*"
 }`, os.Getuid()))
-	if _, err := dial(t, tcp, client.WithName("mallory")); !errors.Is(err, client.ErrAuth) {
+	if _, err := dial(t, s.tcp, client.WithName("mallory")); !errors.Is(err, client.ErrAuth) {
 		t.Errorf("open: %v", err)
 	}
-	alice, err := dial(t, tcp, client.WithName("alice"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	bob, err := dial(t, tcp, client.WithName("bob"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	alice := s.connect("", client.WithName("alice"))
+	bob := s.connect("", client.WithName("bob"))
 	ctx := testwait.Context(t)
 	must := func(err error) {
 		t.Helper()
@@ -196,12 +238,8 @@ AccessRules {
 	// bob listens where alice may not speak.
 	must(bob.Join(ctx, "news"))
 	must(bob.Join(ctx, "open"))
-	for views := 0; views < 2; {
-		ev, err := bob.Next(ctx)
-		must(err)
-		if _, ok := ev.(*client.View); ok {
-			views++
-		}
+	for range 2 {
+		next[*client.View](t, bob)
 	}
 	must(alice.Join(ctx, "secrets"))
 	must(alice.Join(ctx, "prison"))
@@ -216,29 +254,15 @@ AccessRules {
 		{Request: client.RequestMulticast, Groups: []string{"#bob#a"}, Service: client.Agreed, Type: 4, Data: []byte("psst")},
 	}
 	for _, w := range want {
-		for {
-			ev, err := alice.Next(ctx)
-			must(err)
-			if r, ok := ev.(*client.Rejected); ok {
-				if !reflect.DeepEqual(*r, w) {
-					t.Errorf("got %+v, want %+v", *r, w)
-				}
-				break
-			}
+		if r := next[*client.Rejected](t, alice); !reflect.DeepEqual(*r, w) {
+			t.Errorf("got %+v, want %+v", *r, w)
 		}
 	}
-	for {
-		ev, err := bob.Next(ctx)
-		must(err)
-		if m, ok := ev.(*client.Message); ok {
-			if string(m.Data) != "hello" {
-				t.Errorf("bob got %q", m.Data)
-			}
-			break
-		}
+	if m := next[*client.Message](t, bob); string(m.Data) != "hello" {
+		t.Errorf("bob got %q", m.Data)
 	}
 	if runtime.GOOS == "linux" {
-		root, err := dial(t, unix, client.WithName("root"))
+		root, err := dial(t, "unix:"+s.unix, client.WithName("root"))
 		must(err)
 		must(root.Multicast(ctx, client.Agreed, 6, []byte("all stand"), "news"))
 		ev, err := bob.Next(ctx)
@@ -247,20 +271,15 @@ AccessRules {
 			t.Errorf("bob got %v", ev)
 		}
 	}
-	operator := admin.NewClient(strings.TrimPrefix(unix, "unix:")+".admin", admin.DialOptions{})
-	defer operator.Close()
-	status, err := operator.Status(ctx)
+	status, err := s.operator.Status(ctx)
 	must(err)
 	if got, want := fmt.Sprint(status.Clients.RefusedRequests), "map[change:0 evict:0 join:1 leave:1 multicast:1 open:1 read:0 see:0 send:1]"; got != want {
 		t.Errorf("refused %s, want %s", got, want)
 	}
-	stop()
 	for _, line := range []string{
 		`"client refused by the access rules" request=open session=#mallory#a reason="test.conf:4: deny open user=mallory" peer=127.0.0.1`,
 		`"request refused by the access rules" request=multicast session=#alice#a reason="test.conf:8: deny multicast group=news" group=news`,
 	} {
-		if !strings.Contains(log.String(), line) {
-			t.Errorf("the log does not say %s:\n%s", line, log.String())
-		}
+		s.awaitLog(line)
 	}
 }

@@ -11,16 +11,15 @@ import (
 	"testing"
 
 	"evensong/client"
+	"evensong/internal/server/host"
 	"evensong/internal/testing/testwait"
 )
 
 // TestDataByHTTP: the admin API and messages read and change the same data of a real daemon.
 func TestDataByHTTP(t *testing.T) {
-	tcp, unix, _, stop := serve(t, "DataLimit = 64MiB") // a default takes a version only on some machines
-	defer stop()
-	socket := strings.TrimPrefix(unix, "unix:") + ".admin"
+	s := serve(t, host.LoopAuto, "DataLimit = 64MiB") // a default takes a version only on some machines
 	h := http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", socket)
+		return new(net.Dialer).DialContext(ctx, "unix", s.socket)
 	}}}
 	defer h.CloseIdleConnections()
 	do := func(method, path, body, want string) {
@@ -43,11 +42,7 @@ func TestDataByHTTP(t *testing.T) {
 	do("PUT", "/limits/us", "a <text>", `200 {"outcome":"done","version":7}`)
 	do("PUT", "/limits/us?version=2", "other", `409 {"code":"conflict","error":"limits/us has version 7"}`)
 
-	c, err := client.Dial(t.Context(), tcp, client.WithName("alice"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := s.connect("", client.WithName("alice"))
 	ctx := testwait.Context(t)
 	name := "#!data" + c.PrivateGroup()[strings.LastIndexByte(c.PrivateGroup(), '#'):]
 	if err := c.Multicast(ctx, client.Agreed, 0, []byte(`{"do":"delete","map":"limits","key":"eu"}`), name); err != nil {

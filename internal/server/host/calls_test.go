@@ -38,10 +38,7 @@ func (k *keeper) submitCall(c *dataserver.Call) (await func() error) {
 // startStore starts a daemon whose store has the key k.
 func startStore(t *testing.T) *keeper {
 	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("memory"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { k.host.Close() })
+	k.run("memory")
 	testwait.Until(t, func() bool {
 		c := &dataserver.Call{Do: dataserver.CallStatus, Port: update.Port{Name: "a", URL: "http://a"}}
 		return k.submitCall(c)() == nil && c.Status.Err == nil

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"evensong/internal/server/config"
+	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
 )
@@ -58,12 +59,10 @@ func TestUsualSockets(t *testing.T) {
 	}
 	dir := testcluster.ShortDir(t)
 	file := filepath.Join(dir, "file")
-	if err := os.WriteFile(file, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	var log *logBuffer
+	writeFile(t, file, "")
+	var log *host.LogBuffer
 	start := func(usual ...string) (*setup.Daemon, error) {
-		log = &logBuffer{}
+		log = &host.LogBuffer{}
 		c := config.Config{Daemons: []config.Daemon{{Name: "a", Addr: netip.MustParseAddrPort("127.0.0.1:0")}},
 			Segments: []config.Segment{{Kind: config.Unicast, Daemons: []int{0}}}}
 		h, build, err := setup.Assemble(&c, 0, slog.New(slog.NewTextHandler(log, nil)))
@@ -115,12 +114,9 @@ func TestPreflight(t *testing.T) {
 		{"DaemonUser = 4200017", ""},
 		{"DaemonUser = no-such-user", "create it"},
 	} {
-		c, err := config.Parse("test.conf", []byte("Spread_Segment 127.0.0.255:14803 { a 127.0.0.1 }\n"+r.lines+"\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := parse(t, "Spread_Segment 127.0.0.255:14803 { a 127.0.0.1 }\n"+r.lines+"\n")
 		var got []string
-		for _, p := range setup.Preflight(&c, 0) {
+		for _, p := range setup.Preflight(c, 0) {
 			if p.Severity == config.Warning {
 				got = append(got, p.Text)
 			} else if !strings.Contains(p.String(), "port 14803") || !strings.Contains(p.Hint, "--listen 127.0.0.1:14803") {
@@ -130,7 +126,7 @@ func TestPreflight(t *testing.T) {
 		if r.want == "" && len(got) > 0 || r.want != "" && (len(got) != 1 || !strings.Contains(got[0], r.want)) {
 			t.Errorf("%s: %q, want %q", r.lines, got, r.want)
 		}
-		if other := setup.Preflight(&c, -1); len(other) != 1 {
+		if other := setup.Preflight(c, -1); len(other) != 1 {
 			t.Errorf("%s: for another machine it says %v", r.lines, other)
 		}
 	}

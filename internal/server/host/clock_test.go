@@ -29,17 +29,10 @@ func (m *timed) HandleDatagram(now time.Duration, _ netip.AddrPort, _ []byte, _ 
 // TestClockBehindInput: the time of an input is never earlier than its arrival, also if the process was paused between
 // the poll and the read. Leases rely on this.
 func TestClockBehindInput(t *testing.T) {
-	for _, kind := range []LoopKind{LoopEpoll, LoopPortable} {
-		if kind == LoopEpoll && !haveEpoll {
-			continue
-		}
+	forEachLoop(t, func(t *testing.T, cfg Config) {
 		m := &timed{}
-		h := start(t, local(kind), m)
-		u, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer u.Close()
+		h := start(t, cfg, m)
+		u := dialUDP(t, h)
 		for _, r := range []struct {
 			from net.Conn
 			at   *time.Duration
@@ -55,5 +48,5 @@ func TestClockBehindInput(t *testing.T) {
 			})
 			eventually(t, h, "the time of the second write", func() bool { return *r.at >= sent })
 		}
-	}
+	})
 }

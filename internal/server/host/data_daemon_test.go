@@ -32,11 +32,7 @@ func dialData(t *testing.T, address, user string) *dataClient {
 	if filepath.IsAbs(address) {
 		network = "unix"
 	}
-	c, err := net.Dial(network, address)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
+	c := host.Connect(t, network, address)
 	if err := c.SetDeadline(time.Now().Add(2 * time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -95,8 +91,8 @@ func (d *dataClient) enter(id uint64) *update.Operation {
 
 // A counter and a map at a real daemon, whose goroutine for data serves them.
 func TestDataOfARealDaemon(t *testing.T) {
-	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
-		s := serveTLS(t, loop, "")
+	host.EachLoop(t, func(t *testing.T, loop host.LoopKind) {
+		s := serve(t, loop, "")
 		writer, reader := dialData(t, s.tcp, "w"), dialData(t, s.tcp, "r")
 		reader.send(frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 1, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
 		reader.next(frame.NativeCopy)
@@ -137,8 +133,8 @@ func TestDataOfARealDaemon(t *testing.T) {
 
 // Clients copy a map of several megabytes while it changes. The loop and the goroutine take turns in serving them.
 func TestCopiesOfARealDaemon(t *testing.T) {
-	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
-		s := serveTLS(t, loop, "")
+	host.EachLoop(t, func(t *testing.T, loop host.LoopKind) {
+		s := serve(t, loop, "")
 		writer := dialData(t, s.tcp, "w")
 		o := writer.enter(1)
 		o.Object = "m"

@@ -17,9 +17,7 @@ import (
 // kept, and those with a notice.
 func TestKeepData(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
-	}
+	k.run("disk")
 	k.update()
 	k.commits(2)
 	k.host.Close()

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/disk"
@@ -139,9 +140,8 @@ func TestDamagedData(t *testing.T) {
 			k.run(durability)
 			from := map[string]string{"disk": "a", "memory": ""}[durability] // in memory, the only record is damaged
 			testwait.Until(t, func() (ok bool) {
-				do(t, k.host, func() {
-					ok = k.node.RecoverData(k.host.core.now, from, &k.host.core.fx) == nil
-					k.host.core.perform()
+				k.input(func(m *node.Machine, now time.Duration, fx *Effects) {
+					ok = m.RecoverData(now, from, fx) == nil
 				})
 				return ok
 			}, "the recovery")

@@ -4,7 +4,6 @@ package host
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"log/slog"
 	"net/netip"
@@ -108,7 +107,7 @@ type keeper struct {
 	waiting atomic.Int32
 	pause   time.Duration // between checks of the files
 	fail    error         // of each start; nil: it succeeds
-	log     lockedBuffer
+	log     LogBuffer
 	n       uint64
 
 	memory   goruntime.Memory
@@ -116,18 +115,19 @@ type keeper struct {
 	editDisk func(*disk.Config) // may be nil
 }
 
-type lockedBuffer struct {
+// LogBuffer is a log that may be read while the daemon writes.
+type LogBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *lockedBuffer) Write(b []byte) (int, error) {
+func (l *LogBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(b)
 }
 
-func (l *lockedBuffer) String() string {
+func (l *LogBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.String()
@@ -188,9 +188,7 @@ func (k *keeper) commits(n uint64) {
 
 func (k *keeper) status() (s api.DataState) {
 	k.t.Helper()
-	if err := k.host.Do(context.Background(), func(time.Duration) { s = k.host.DataState(k.node) }); err != nil {
-		k.t.Fatal(err)
-	}
+	do(k.t, k.host, func() { s = k.host.DataState(k.node) })
 	return s
 }
 
@@ -206,23 +204,22 @@ func (k *keeper) update() {
 	k.submit(update.AppendLeave(nil, update.Registration(k.n)))
 }
 
-func (k *keeper) submit(update []byte) {
+// input passes an input to the machine in the loop, and performs its effects.
+func (k *keeper) input(f func(m *node.Machine, now time.Duration, fx *Effects)) {
 	k.t.Helper()
-	err := k.host.Do(context.Background(), func(now time.Duration) {
-		k.node.Update(now, update, &k.host.core.fx)
-		k.host.core.perform()
-	})
-	if err != nil {
+	if err := k.host.Change(k.t.Context(), f); err != nil {
 		k.t.Fatal(err)
 	}
+}
+
+func (k *keeper) submit(update []byte) {
+	k.input(func(m *node.Machine, now time.Duration, fx *Effects) { m.Update(now, update, fx) })
 }
 
 // TestFullDisk: updates wait while the disk is full, and the daemon continues. Committed updates survive a crash.
 func TestFullDisk(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
-	}
+	k.run("disk")
 	k.confirmed()
 	s := k.await("a limit", func(s *api.DataState) bool { return s.Limit > 0 })
 	lacksCounts := s.Writes == 0 || s.WriteTime <= 0 || s.LogBytes == 0
@@ -258,10 +255,8 @@ func TestFullDisk(t *testing.T) {
 // TestLittleMemory: the log says in time that the data may become too large for the machine.
 func TestLittleMemory(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("memory"); err != nil {
-		t.Fatal(err)
-	}
-	err := k.host.Do(context.Background(), func(time.Duration) {
+	k.run("memory")
+	do(t, k.host, func() {
 		k.host.core.cfg.Memory = goruntime.Memory{Bytes: 400 << 20, By: "a test"}
 		use := func(bytes, limit int) {
 			k.host.core.data.memory.warn(k.host.core, dataserver.Usage{Bytes: bytes << 20, Limit: limit << 20})
@@ -274,9 +269,6 @@ func TestLittleMemory(t *testing.T) {
 		use(101, 512)
 		use(102, 512)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	k.host.Close()
 	if n := strings.Count(k.log.String(), "may need more memory than is available"); n != 1 {
 		t.Errorf("%d warnings", n)
@@ -287,22 +279,17 @@ func TestLittleMemory(t *testing.T) {
 func TestLongLog(t *testing.T) {
 	testlong.Test(t, "a log that is long enough for a snapshot")
 	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
-	}
+	k.run("disk")
 	var n update.Position
 	update := func(b []byte) { n = k.commit(b) }
-	log := func(pattern string) []string {
-		files, _ := filepath.Glob(filepath.Join(k.dir, disk.DataDir, pattern))
-		return files
-	}
+	const snapshots = "data/snapshot-*[0-9a-f]"
 	first := ""
 	for range 3 {
-		old := log("snapshot-*[0-9a-f]")
+		old := k.files(snapshots)
 		for range 80 { // 20 MiB, of which the state keeps nothing
 			update(make([]byte, 256<<10))
 		}
-		testwait.Until(t, func() bool { return !slices.Equal(old, log("snapshot-*[0-9a-f]")) }, "a new snapshot")
+		testwait.Until(t, func() bool { return !slices.Equal(old, k.files(snapshots)) }, "a new snapshot")
 		update([]byte{1})
 		k.crash()
 		if k.stored() < n {
@@ -310,13 +297,13 @@ func TestLongLog(t *testing.T) {
 		}
 		k.run("disk")
 		if first == "" {
-			first = log("log-*")[0]
+			first = k.files("data/log-*")[0]
 		}
 	}
 	update([]byte{1})
 	k.host.Close()
-	if _, err := os.Stat(first); err == nil || len(log("snapshot-*")) != 1 {
-		t.Errorf("old files are still there: %v", log("*"))
+	if _, err := os.Stat(first); err == nil || len(k.files("data/snapshot-*")) != 1 {
+		t.Errorf("old files are still there: %v", k.files("data/*"))
 	}
 }
 
@@ -333,9 +320,7 @@ func TestDataInMemory(t *testing.T) {
 			t.Fatal(err)
 		}
 		k.fail = nil
-		if err := k.start("memory"); err != nil {
-			t.Fatal(err)
-		}
+		k.run("memory")
 		k.commits(x.want - 1)
 		k.update()
 		k.commits(x.want)
@@ -351,18 +336,12 @@ func TestDataInMemory(t *testing.T) {
 // copies the data of the others.
 func TestWrongData(t *testing.T) {
 	k := &keeper{t: t, dir: t.TempDir()}
-	if err := k.start("disk"); err != nil {
-		t.Fatal(err)
-	}
+	k.run("disk")
 	k.update()
 	k.commits(2)
-	err := k.host.Do(context.Background(), func(now time.Duration) {
-		k.node.HandleDataEffects(now, nil, &dataserver.Effects{Fault: dataserver.FaultDiffers}, &k.host.core.fx)
-		k.host.core.perform()
+	k.input(func(m *node.Machine, now time.Duration, fx *Effects) {
+		m.HandleDataEffects(now, nil, &dataserver.Effects{Fault: dataserver.FaultDiffers}, fx)
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
 	s := k.status()
 	if err := k.host.Close(); err != nil {
 		t.Fatal(err)

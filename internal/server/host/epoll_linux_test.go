@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/netip"
 	"os"
 	"regexp"
@@ -29,8 +28,7 @@ func TestOutOfDescriptors(t *testing.T) {
 	m := &echo{}
 	h := start(t, local(LoopEpoll), m)
 	before := dial(t, h)
-	before.Write([]byte("x"))
-	io.ReadFull(before, make([]byte, 1))
+	wantEcho(t, before, "x")
 
 	const clients = 3
 	var fds []int
@@ -95,15 +93,9 @@ func TestOutOfDescriptors(t *testing.T) {
 	if n := h.Stats().RejectsFiles.Load(); n != clients {
 		t.Errorf("RejectsFiles = %d, want %d", n, clients)
 	}
-	before.Write([]byte("x"))
-	if _, err := io.ReadFull(before, make([]byte, 1)); err != nil {
-		t.Error(err)
-	}
+	wantEcho(t, before, "x")
 	after := dial(t, h)
-	after.Write([]byte("x"))
-	if _, err := io.ReadFull(after, make([]byte, 1)); err != nil {
-		t.Error(err)
-	}
+	wantEcho(t, after, "x")
 }
 
 // A client for whose TLS there is no descriptor counts as a handshake and a failure. There are never more failures than
@@ -112,8 +104,7 @@ func TestNoDescriptorForTLS(t *testing.T) {
 	m := &echo{}
 	h := start(t, local(LoopEpoll), m)
 	c := dial(t, h)
-	c.Write([]byte("x"))
-	io.ReadFull(c, make([]byte, 1)) // it is a session
+	wantEcho(t, c, "x") // it is a session
 	do(t, h, func() {
 		l := h.core.shell.(*epollLoop)
 		for id := range l.sessions {
@@ -131,12 +122,7 @@ func TestNoDescriptorForTLS(t *testing.T) {
 func TestTimersAreNotEarly(t *testing.T) {
 	for _, parked := range []bool{false, true} {
 		m := &echo{every: 700 * time.Microsecond}
-		cfg := local(LoopEpoll)
-		h, err := Start(cfg, func(Boot) (Machine, error) { return m, nil })
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer h.Close()
+		h := start(t, local(LoopEpoll), m)
 		do(t, h, func() { h.core.shell.(*epollLoop).noWait2 = parked })
 		eventually(t, h, "20 timers", func() bool { return len(m.advances) >= 20 })
 		do(t, h, func() {
@@ -145,10 +131,7 @@ func TestTimersAreNotEarly(t *testing.T) {
 			}
 		})
 		c := dial(t, h)
-		c.Write([]byte("x"))
-		if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-			t.Error(err)
-		}
+		wantEcho(t, c, "x")
 	}
 }
 
@@ -196,11 +179,7 @@ func TestTokenNear(t *testing.T) {
 	m := &echo{}
 	h := start(t, local(LoopEpoll), m)
 	c := dial(t, h)
-	u, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer u.Close()
+	u := dialUDP(t, h)
 	say := func(text string) {
 		t.Helper()
 		if _, err := c.Write([]byte(text)); err != nil {
@@ -314,16 +293,9 @@ func TestCalmSendsComeLater(t *testing.T) {
 		h := start(t, local(LoopEpoll), m)
 		for range r.clients {
 			c := dial(t, h)
-			c.Write([]byte("a"))
-			if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-				t.Fatal(err)
-			}
+			wantEcho(t, c, "a")
 		}
-		u, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer u.Close()
+		u := dialUDP(t, h)
 		do(t, h, func() {
 			l := h.core.shell.(*epollLoop)
 			m.sent, m.sentAt = l.stats.Transport.DatagramsOut.Load, nil
@@ -394,11 +366,7 @@ func TestLoopAllocatesNothingPerDatagram(t *testing.T) {
 	m := &echo{}
 	cfg := local(LoopEpoll)
 	h := start(t, cfg, m)
-	u, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer u.Close()
+	u := dialUDP(t, h)
 	silent := []byte("s") // no answer, hence no allocation by the fake machine
 	base := testing.AllocsPerRun(200, func() { do(t, h, func() {}) })
 	with := testing.AllocsPerRun(200, func() {

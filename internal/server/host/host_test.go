@@ -69,7 +69,8 @@ type echo struct {
 	total    int           // bytes taken from clients
 	accepted int
 	locals   int
-	users    []uint32 // of Unix sockets
+	remote   netip.AddrPort // of the last client
+	users    []uint32       // of Unix sockets
 	closed   int
 	ended    uint64 // the last session that ended with an empty queue: its end may be reported again
 	pings    int
@@ -90,7 +91,6 @@ type echoSession struct {
 	out     []byte
 	stalled bool
 	closing bool
-	remote  netip.AddrPort
 }
 
 func (e *echo) TokenNear(time.Duration) bool { return e.near }
@@ -158,7 +158,8 @@ func (e *echo) HandleAccept(now time.Duration, local bool, remote netip.AddrPort
 	if local {
 		e.locals++
 	}
-	e.sessions[e.last] = &echoSession{remote: remote}
+	e.remote = remote
+	e.sessions[e.last] = &echoSession{}
 	return e.last
 }
 
@@ -337,17 +338,17 @@ func (e *echo) Deadline() time.Duration {
 	return min(e.due, e.lateAt)
 }
 
-// forEachLoop runs a test with each loop that this system has.
-func forEachLoop(t *testing.T, f func(t *testing.T, cfg Config)) {
-	for _, k := range []struct {
-		name string
-		kind LoopKind
-	}{{"epoll", LoopEpoll}, {"portable", LoopPortable}} {
-		if k.kind == LoopEpoll && !haveEpoll {
-			continue
-		}
-		t.Run(k.name, func(t *testing.T) { f(t, local(k.kind)) })
+// EachLoop runs a test with each loop that this system has.
+func EachLoop(t *testing.T, f func(t *testing.T, loop LoopKind)) {
+	if haveEpoll {
+		t.Run("epoll", func(t *testing.T) { f(t, LoopEpoll) })
 	}
+	t.Run("portable", func(t *testing.T) { f(t, LoopPortable) })
+}
+
+// forEachLoop is EachLoop with a configuration on loopback.
+func forEachLoop(t *testing.T, f func(t *testing.T, cfg Config)) {
+	EachLoop(t, func(t *testing.T, loop LoopKind) { f(t, local(loop)) })
 }
 
 func local(kind LoopKind) Config {
@@ -372,6 +373,8 @@ func start(t testing.TB, cfg Config, m Machine) *Host {
 	return h
 }
 
+func buildEcho(Boot) (Machine, error) { return &echo{}, nil }
+
 // do reads the machine in its loop.
 func do(t testing.TB, h *Host, f func()) {
 	t.Helper()
@@ -389,15 +392,33 @@ func eventually(t testing.TB, h *Host, what string, f func() bool) {
 	}, what)
 }
 
-func dial(t testing.TB, h *Host) net.Conn {
+// Connect returns a connection that ends with the test, and cannot hang.
+func Connect(t testing.TB, network, addr string) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", h.ListenAddrs()[0].String())
+	c, err := net.Dial(network, addr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
 	_ = c.SetDeadline(testwait.Deadline())
 	return c
+}
+
+func dial(t testing.TB, h *Host) net.Conn { return Connect(t, "tcp", h.ListenAddrs()[0].String()) }
+
+func dialUDP(t testing.TB, h *Host) net.Conn { return Connect(t, "udp4", h.Addr().String()) }
+
+// wantEcho sends a text, and fails the test unless it comes back.
+func wantEcho(t testing.TB, c net.Conn, text string) {
+	t.Helper()
+	_, err := io.WriteString(c, text)
+	got := make([]byte, len(text))
+	if err == nil {
+		_, err = io.ReadFull(c, got)
+	}
+	if err != nil || string(got) != text {
+		t.Fatalf("got %q, %v; want %q", got, err, text)
+	}
 }
 
 // pattern is n bytes that depend on their place, none of them 0xff.
@@ -510,10 +531,7 @@ func TestSlowReader(t *testing.T) {
 		eventually(t, h, "all taken", func() bool { return m.total == len(want) })
 		eventually(t, h, "blocked", func() bool { return h.Stats().ClientsBlocked.Load() == 1 })
 		other := dial(t, h) // a slow reader does not delay other clients
-		other.Write([]byte("x"))
-		if _, err := io.ReadFull(other, make([]byte, 1)); err != nil {
-			t.Fatal(err)
-		}
+		wantEcho(t, other, "x")
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(c, got); err != nil || !bytes.Equal(got, want) {
 			t.Fatalf("%v, equal %v", err, bytes.Equal(got, want))
@@ -584,10 +602,7 @@ func TestLastWordsOfAClient(t *testing.T) {
 				m := m()
 				h := start(t, cfg, m)
 				want := pattern(300000)
-				c, err := net.Dial("unix", path)
-				if err != nil {
-					t.Fatal(err)
-				}
+				c := Connect(t, "unix", path)
 				if _, err := c.Write(want); err != nil {
 					t.Fatal(err)
 				}
@@ -672,11 +687,7 @@ func TestDatagramsWhileAClientFloods(t *testing.T) {
 				}
 			})
 		}
-		u, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer u.Close()
+		u := dialUDP(t, h)
 		b := make([]byte, 100)
 		for i := range 200 {
 			fmt.Fprintf(u, "p%d", i)
@@ -707,10 +718,7 @@ func TestIdleLoopSleeps(t *testing.T) {
 			c.(*net.TCPConn).SetReadBuffer(4 << 10)
 			c.Write(pattern(50000)) // more than the machine takes while the client does not read
 		}
-		u, err := net.Dial("unix", path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		u := Connect(t, "unix", path)
 		u.Write(pattern(50000))
 		eventually(t, h, "all there", func() bool { return m.accepted == 4 && m.total > 50000 })
 		gone.(*net.TCPConn).SetLinger(0)
@@ -798,29 +806,18 @@ func TestSessionLimit(t *testing.T) {
 			}
 			c.Close()
 		}
-		a.Write([]byte("still here"))
-		if _, err := io.ReadFull(a, make([]byte, 10)); err != nil {
-			t.Fatal(err)
-		}
+		wantEcho(t, a, "still here")
 		b.Close()
 		eventually(t, h, "room again", func() bool { return m.closed == 1 && h.Stats().Closing.Load() == 0 })
 		c := dial(t, h)
-		c.Write([]byte("me"))
-		if _, err := io.ReadFull(c, make([]byte, 2)); err != nil {
-			t.Fatal(err)
-		}
+		wantEcho(t, c, "me")
 		if n := h.Stats().RejectsSessions.Load(); n != 3 {
 			t.Errorf("RejectsSessions = %d, want 3", n)
 		}
 		// A connection that the machine gives up makes room for the next.
-		if err := h.Do(t.Context(), func(time.Duration) { m.silent = 1 }); err != nil {
-			t.Fatal(err)
-		}
+		do(t, h, func() { m.silent = 1 })
 		d := dial(t, h)
-		d.Write([]byte("next"))
-		if _, err := io.ReadFull(d, make([]byte, 4)); err != nil {
-			t.Fatal(err)
-		}
+		wantEcho(t, d, "next")
 		if _, err := io.ReadAll(a); err != nil {
 			t.Fatal(err)
 		}
@@ -855,8 +852,7 @@ func TestEndings(t *testing.T) {
 		t.Run("orderly", func(t *testing.T) {
 			h := start(t, cfg, &echo{})
 			c := dial(t, h)
-			c.Write([]byte("hello"))
-			io.ReadFull(c, make([]byte, 5))
+			wantEcho(t, c, "hello")
 			go func() { io.ReadAll(c); c.Close() }()
 			if h.Err() != nil {
 				t.Error(h.Err())
@@ -898,8 +894,7 @@ func TestEndings(t *testing.T) {
 		})
 		t.Run("invariant broken", func(t *testing.T) {
 			h := start(t, cfg, &echo{panicOn: "boom"})
-			u, _ := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-			defer u.Close()
+			u := dialUDP(t, h)
 			u.Write([]byte("boom"))
 			<-h.Done()
 			var p *PanicError
@@ -913,7 +908,6 @@ func TestEndings(t *testing.T) {
 func TestStartErrors(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		h := start(t, cfg, &echo{})
-		build := func(Boot) (Machine, error) { return &echo{}, nil }
 		files := descriptors(t)
 		for _, tc := range []struct {
 			name  string
@@ -929,7 +923,7 @@ func TestStartErrors(t *testing.T) {
 		} {
 			c := cfg
 			tc.edit(&c)
-			if _, err := Start(c, build); !errors.Is(err, tc.class) {
+			if _, err := Start(c, buildEcho); !errors.Is(err, tc.class) {
 				t.Errorf("%s: %v, want %v", tc.name, err, tc.class)
 			}
 		}
@@ -955,7 +949,7 @@ func TestSocketForbidden(t *testing.T) {
 	cfg := local(LoopAuto)
 	path := filepath.Join(t.TempDir(), strings.Repeat("x", 200)) // too long for a socket's path, also for root
 	cfg.Unix = []string{path}
-	_, err := Start(cfg, func(Boot) (Machine, error) { return &echo{}, nil })
+	_, err := Start(cfg, buildEcho)
 	if !errors.Is(err, ErrBind) || strings.Count(err.Error(), path) != 1 {
 		t.Errorf("%v", err)
 	}
@@ -991,7 +985,6 @@ func TestBootSegments(t *testing.T) {
 
 func TestUnixSocketFile(t *testing.T) {
 	forEachLoop(t, func(t *testing.T, cfg Config) {
-		build := func(Boot) (Machine, error) { return &echo{}, nil }
 		path := filepath.Join(testcluster.ShortDir(t), "4803")
 		cfg.Unix, cfg.UnixMode = []string{path}, 0o600
 
@@ -999,7 +992,8 @@ func TestUnixSocketFile(t *testing.T) {
 		if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 			t.Fatalf("mode %v, %v", info.Mode(), err)
 		}
-		if _, err := Start(cfg, build); !errors.Is(err, ErrBind) || !strings.Contains(err.Error(), "another daemon uses this socket") {
+		_, err := Start(cfg, buildEcho)
+		if !errors.Is(err, ErrBind) || !strings.Contains(err.Error(), "another daemon uses this socket") {
 			t.Errorf("second daemon: %v", err)
 		}
 		if err := h.Close(); err != nil {
@@ -1017,10 +1011,7 @@ func TestUnixSocketFile(t *testing.T) {
 		dead.SetUnlinkOnClose(false)
 		dead.Close()
 		h = start(t, cfg, &echo{})
-		c, err := net.Dial("unix", path)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := Connect(t, "unix", path)
 		c.Close()
 
 		// The host does not remove another program's file at the socket's path.
@@ -1032,7 +1023,7 @@ func TestUnixSocketFile(t *testing.T) {
 		if b, err := os.ReadFile(path); string(b) != "precious" {
 			t.Errorf("the file was touched: %q, %v", b, err)
 		}
-		if _, err := Start(cfg, build); !errors.Is(err, ErrBind) || !strings.Contains(err.Error(), "not a socket") {
+		if _, err := Start(cfg, buildEcho); !errors.Is(err, ErrBind) || !strings.Contains(err.Error(), "not a socket") {
 			t.Errorf("a plain file in the way: %v", err)
 		}
 	})

@@ -3,16 +3,13 @@
 package host
 
 import (
-	"context"
 	"errors"
-	"net"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strconv"
 	"testing"
-	"time"
 
 	"evensong/internal/testing/testcluster"
 )
@@ -31,7 +28,7 @@ func TestUnixSocketOwner(t *testing.T) {
 		}
 		h.Close()
 		cfg.UnixGroup = "there is no such group"
-		if h, err := Start(cfg, func(Boot) (Machine, error) { return &echo{}, nil }); !errors.Is(err, ErrBind) {
+		if h, err := Start(cfg, buildEcho); !errors.Is(err, ErrBind) {
 			t.Errorf("%v", err)
 			if err == nil {
 				h.Close()
@@ -54,23 +51,12 @@ func TestUserOfUnixSocket(t *testing.T) {
 		m := &echo{}
 		h := start(t, cfg, m)
 		for network, addr := range map[string]string{"unix": path, "tcp": h.ListenAddrs()[0].String()} {
-			c, err := net.Dial(network, addr)
-			if err != nil {
-				t.Fatal(err)
-			}
-			b := []byte("x")
-			if _, err := c.Write(b); err != nil {
-				t.Fatal(err)
-			}
-			if _, err := c.Read(b); err != nil {
-				t.Fatal(err)
-			}
+			c := Connect(t, network, addr)
+			wantEcho(t, c, "x")
 			c.Close()
 		}
 		var users []uint32
-		if err := h.Do(context.Background(), func(time.Duration) { users = slices.Clone(m.users) }); err != nil {
-			t.Fatal(err)
-		}
+		do(t, h, func() { users = slices.Clone(m.users) })
 		if !slices.Equal(users, []uint32{uint32(os.Getuid())}) {
 			t.Errorf("users %v, want %d", users, os.Getuid())
 		}

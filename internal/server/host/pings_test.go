@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
 	"runtime"
 	"testing"
 
@@ -35,18 +33,12 @@ func TestMeasurePaths(t *testing.T) {
 				text = segment(n, addrs[i]) + text
 			}
 			if sealed {
-				keys := filepath.Join(t.TempDir(), "key")
-				if err := os.WriteFile(keys, []byte(secretA+"\n"), 0o600); err != nil {
-					t.Fatal(err)
-				}
-				text += "ClusterKeyFile = \"" + keys + "\"\n"
+				text += keyLine(t, secretA)
 			}
 			a, b := startFiled(t, "a", text), startFiled(t, "b", text)
 			a.until("b a")
 			b.until("b a")
-			operator := admin.NewClient(a.socket(), admin.DialOptions{})
-			defer operator.Close()
-			answers, err := operator.All(t.Context(), "/v1/paths")
+			answers, err := a.operator.All(t.Context(), "/v1/paths")
 			if err != nil || len(answers) != 3 || answers[0].Name != "gone" || answers[0].Error == nil {
 				t.Fatalf("%+v, %v", answers, err)
 			}

@@ -7,10 +7,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
-	"net/netip"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
@@ -24,8 +21,6 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
-	"evensong/internal/testing/testcluster"
-	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
@@ -39,13 +34,7 @@ type rawClient struct {
 
 func dialRaw(t *testing.T, path, user string) *rawClient {
 	t.Helper()
-	conn, err := net.Dial("unix", path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { conn.Close() })
-	_ = conn.SetDeadline(testwait.Deadline())
-	c := &rawClient{t: t, conn: conn, private: frame.PrivateName(user, "a")}
+	c := &rawClient{t: t, conn: host.Connect(t, "unix", path), private: frame.PrivateName(user, "a")}
 	hello := frame.Connect{Version: frame.Ours, User: user}
 	c.write(hello.Append(nil))
 	c.skip(len(frame.AppendAuthList(nil, []string{frame.AuthNull})))
@@ -86,26 +75,19 @@ func (c *rawClient) number() (int, error) {
 	return int(binary.LittleEndian.Uint32(body[frame.NameSize:])), nil
 }
 
-// servePressure starts a real daemon with limits for slow clients, and returns its Unix socket.
-func servePressure(t *testing.T, kind host.LoopKind, limits config.Sessions) (h *setup.Daemon, path string, log *logBuffer) {
-	t.Helper()
-	c, err := config.Parse("test.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }"))
-	if err != nil {
-		t.Fatal(err)
+// ping sends a message to the client itself, and waits until it arrives.
+func (c *rawClient) ping(size int) {
+	c.t.Helper()
+	service := frame.MulticastType(evs.Agreed, false)
+	c.write(frame.AppendMulticast(nil, c.private, service, 1, []string{c.private}, make([]byte, size)))
+	if _, err := c.number(); err != nil {
+		c.t.Fatal(err)
 	}
-	path = filepath.Join(testcluster.ShortDir(t), "s")
-	c.Local.UnixSockets, c.Local.Listen = []string{path}, []string{"127.0.0.1:0"}
-	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
-	c.Sessions = limits
-	log = &logBuffer{}
-	logger := slog.New(slog.NewTextHandler(log, nil))
-	h = testdaemon.OnSockets(t).Serve(c, 0, logger, func(c *setup.Config) { c.Loop = kind })
-	t.Cleanup(func() {
-		if err := h.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return h, path, log
+}
+
+// servePressure starts a real daemon with limits for slow clients, and with the usual level of the log.
+func servePressure(t *testing.T, kind host.LoopKind, limits config.Sessions) *served {
+	return serve(t, kind, "", func(c *config.Config) { c.Sessions, c.Log.Priority = limits, "INFO" })
 }
 
 func sessions(t *testing.T, h *setup.Daemon) (list []node.SessionStatus) {
@@ -151,19 +133,17 @@ func TestSlowReaderPolicies(t *testing.T) {
 		return s
 	}
 	for loop, kind := range loops {
-		begin := func(t *testing.T, l config.Sessions, service func(int) evs.Service) (h *setup.Daemon, sender, slow *rawClient, sent <-chan struct{}, log *logBuffer) {
-			h, path, log := servePressure(t, kind, l)
-			slow, sender = dialRaw(t, path, "slow"), dialRaw(t, path, "sender")
+		begin := func(t *testing.T, l config.Sessions, service func(int) evs.Service) (
+			h *setup.Daemon, sender, slow *rawClient, sent <-chan struct{}, log *host.LogBuffer) {
+			s := servePressure(t, kind, l)
+			slow, sender = dialRaw(t, s.unix, "slow"), dialRaw(t, s.unix, "sender")
 			slow.write(frame.AppendJoin(nil, slow.private, "g"))
 			// A message to itself. It follows the join in the order, so its arrival shows that the join is complete.
-			slow.write(frame.AppendMulticast(nil, slow.private, frame.MulticastType(evs.Agreed, false), 1, []string{slow.private}, make([]byte, 4)))
-			if _, err := slow.number(); err != nil {
-				t.Fatal(err)
-			}
+			slow.ping(4)
 			done := make(chan struct{})
 			go func() { defer close(done); send(sender, service) }()
 			t.Cleanup(func() { sender.conn.Close(); <-done })
-			return h, sender, slow, done, log
+			return s.host, sender, slow, done, s.log
 		}
 		t.Run("block/"+loop, func(t *testing.T) {
 			l := limits
@@ -190,10 +170,7 @@ func TestSlowReaderPolicies(t *testing.T) {
 			// No sender waits, so the daemon takes everything. A message of the sender to itself follows in the order.
 			// When it returns, each message is in the slow reader's queue or was left out.
 			<-sent
-			sender.write(frame.AppendMulticast(nil, sender.private, frame.MulticastType(evs.Agreed, false), 1, []string{sender.private}, make([]byte, 4)))
-			if _, err := sender.number(); err != nil {
-				t.Fatal(err)
-			}
+			sender.ping(4)
 			list := sessions(t, h)
 			dropped := int(of(list, slow).Dropped)
 			if dropped == 0 {
@@ -253,21 +230,14 @@ func TestIdleClientMemory(t *testing.T) {
 	}
 	for loop, kind := range map[string]host.LoopKind{"portable": host.LoopPortable, "default": host.LoopAuto} {
 		t.Run(loop, func(t *testing.T) {
-			h, path, _ := servePressure(t, kind, config.Sessions{})
-			first := dialRaw(t, path, "first") // memory for the first client stays
+			s := servePressure(t, kind, config.Sessions{})
+			first := dialRaw(t, s.unix, "first") // memory for the first client stays
 			speak := func(c *rawClient) {
-				data := make([]byte, size)
 				for range 2 {
-					c.write(frame.AppendMulticast(nil, c.private, frame.MulticastType(evs.Agreed, false), 1, []string{c.private}, data))
-					if _, err := c.number(); err != nil {
-						t.Fatal(err)
-					}
+					c.ping(size)
 				}
 				for range 20 { // and then little, as clients do
-					c.write(frame.AppendMulticast(nil, c.private, frame.MulticastType(evs.Agreed, false), 1, []string{c.private}, make([]byte, 4)))
-					if _, err := c.number(); err != nil {
-						t.Fatal(err)
-					}
+					c.ping(4)
 				}
 			}
 			for range 5 {
@@ -276,10 +246,10 @@ func TestIdleClientMemory(t *testing.T) {
 			before := heap()
 			all := make([]*rawClient, clients)
 			for i := range all {
-				all[i] = dialRaw(t, path, fmt.Sprintf("c%d", i))
+				all[i] = dialRaw(t, s.unix, fmt.Sprintf("c%d", i))
 				speak(all[i])
 			}
-			until(t, h, "silence", func(list []node.SessionStatus) bool {
+			until(t, s.host, "silence", func(list []node.SessionStatus) bool {
 				for _, s := range list {
 					if s.QueuedBytes > 0 {
 						return false

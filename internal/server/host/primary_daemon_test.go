@@ -11,7 +11,7 @@ import (
 
 // The admin plane says of a daemon that is alone of two why its configuration is not primary.
 func TestPrimaryReasonIsServed(t *testing.T) {
-	s := serveTLS(t, host.LoopPortable, "Spread_Segment unicast { b 127.0.0.2 }\nPrimaryRule = majority\n")
+	s := serve(t, host.LoopPortable, "Spread_Segment unicast { b 127.0.0.2 }\nPrimaryRule = majority\n")
 	const want = "1 of 2 configured daemons is connected; a majority needs 2"
 	testwait.Until(t, func() bool {
 		st, err := s.operator.Status(t.Context())

@@ -17,6 +17,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/server/host"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testwait"
@@ -59,15 +60,10 @@ func openHandle(t *testing.T, pid, flags int) int {
 func dialWithFiles(t *testing.T, path string, id uint64, files ...int) (
 	*dataClient, *update.Operation, frame.NativeGrantInfo) {
 	t.Helper()
-	c, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	_ = c.SetDeadline(time.Now().Add(time.Minute))
+	c := host.Connect(t, "unix", path).(*net.UnixConn)
 	hello := frame.NativeHello{Capabilities: []string{frame.NativeCapData}}
 	first := frame.AppendNativeChoice(hello.Append(nil), frame.AuthNull)
-	_, _, err = c.WriteMsgUnix(first, unix.UnixRights(files...), nil)
+	_, _, err := c.WriteMsgUnix(first, unix.UnixRights(files...), nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -44,29 +44,13 @@ func TestGroupAddress(t *testing.T) {
 			} else {
 				text += "TokenTimeout = 5000\n"
 			}
-			var daemons []*filed
+			daemons := startRing(t, text, "a", "b", "c")
 			var conns []*client.Conn
-			for _, name := range []string{"a", "b", "c"} {
-				daemons = append(daemons, startFiled(t, name, text))
+			for _, d := range daemons {
+				conns = append(conns, d.join("room"))
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 			defer cancel()
-			for _, d := range daemons {
-				d.until("a b c")
-				c, err := dial(t, "evensong://"+d.host.ListenAddrs()[0].String(), client.WithMembership(false))
-				if err != nil {
-					t.Fatal(err)
-				}
-				if _, err := c.JoinAcked(ctx, "room"); err != nil {
-					t.Fatal(err)
-				}
-				conns = append(conns, c)
-			}
-			installs := func(d *filed) (n uint64) {
-				d.look(func(m *node.Machine) { n = m.Stats().Order.Installs })
-				return n
-			}
-			allInstalls := func() uint64 { return installs(daemons[0]) + installs(daemons[1]) + installs(daemons[2]) }
 			reach := func(d *filed) (g path.GroupStatus) {
 				d.look(func(m *node.Machine) { g = m.Status(0).Ring.Group })
 				return g
@@ -81,7 +65,7 @@ func TestGroupAddress(t *testing.T) {
 					time.Sleep(10 * time.Millisecond) // leaves the processors to other tests
 				}
 				// A membership change may drop messages, so it ends the round. The number of changes is bounded below.
-				want, changes := map[string]bool{}, allInstalls()
+				want, changes := map[string]bool{}, installs(daemons...)
 				for i, c := range conns {
 					body := fmt.Sprintf("%d of %d ", n, i) + strings.Repeat("x", 5000)
 					want[body] = true
@@ -96,7 +80,7 @@ func TestGroupAddress(t *testing.T) {
 						e, err := c.Next(wait)
 						cancel()
 						if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-							if allInstalls() != changes {
+							if installs(daemons...) != changes {
 								break
 							}
 						} else if err != nil {

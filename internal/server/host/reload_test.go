@@ -15,25 +15,21 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/admin"
 	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
-	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
 // filed is a daemon that was started from a file.
 type filed struct {
-	t    *testing.T
+	*served
 	path string
-	host *setup.Daemon
 	node *node.Machine
-	log  *logBuffer
 }
 
 // startFiled starts daemon name of a file, in which parts of the shell take part in reloads.
@@ -46,14 +42,14 @@ func startFiled(t *testing.T, name, text string, parts ...setup.Reloadable) *fil
 // they are not nil.
 func startChanged(t *testing.T, name, text string, change func(*setup.Config), wrap func(*node.Machine) host.Machine, parts ...setup.Reloadable) *filed {
 	t.Helper()
-	f := &filed{t: t, path: filepath.Join(testcluster.ShortDir(t), "spread.conf"), log: &logBuffer{}}
+	f := &filed{served: newServed(t), path: filepath.Join(t.TempDir(), "spread.conf")}
 	f.write(text)
 	read := func(ctx context.Context) (config.Config, error) {
 		c, err := config.Read(f.path, nil, func(string) (string, bool) { return "", false }, os.Hostname)
 		if err != nil {
 			return c, err
 		}
-		c.Local.UnixSockets, c.Local.Listen = []string{filepath.Join(filepath.Dir(f.path), "s")}, []string{"127.0.0.1:0"}
+		c.Local.UnixSockets, c.Local.Listen = []string{f.unix}, []string{"127.0.0.1:0"}
 		return config.Resolve(ctx, c, net.DefaultResolver)
 	}
 	c, err := read(t.Context())
@@ -65,7 +61,7 @@ func startChanged(t *testing.T, name, text string, change func(*setup.Config), w
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Reread, cfg.Admin.Level, cfg.Admin.Socket = read, level, f.socket()
+	cfg.Reread, cfg.Admin.Level, cfg.Admin.Socket = read, level, f.socket
 	cfg.Reloadables = parts
 	cfg.Slack = testwait.Slack
 	if change != nil {
@@ -82,19 +78,15 @@ func startChanged(t *testing.T, name, text string, change func(*setup.Config), w
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { f.host.Close() })
+	f.tcp = f.host.ListenAddrs()[0].String()
+	t.Cleanup(func() {
+		f.operator.Close()
+		f.host.Close()
+	})
 	return f
 }
 
-// socket is where operators reach the daemon.
-func (f *filed) socket() string { return filepath.Join(filepath.Dir(f.path), "admin") }
-
-func (f *filed) write(text string) {
-	f.t.Helper()
-	if err := os.WriteFile(f.path, []byte(text), 0o644); err != nil {
-		f.t.Fatal(err)
-	}
-}
+func (f *filed) write(text string) { writeFile(f.t, f.path, text) }
 
 // look reads something of the machine.
 func (f *filed) look(read func(m *node.Machine)) {
@@ -127,10 +119,24 @@ func (f *filed) until(members string) {
 	testwait.Until(f.t, func() bool { return f.members() == members }, "members ", members, "\n", f.log)
 }
 
-// awaitLog waits until the log has a text. The loop only queues its lines, and another goroutine writes them.
-func (f *filed) awaitLog(text string) {
-	f.t.Helper()
-	testwait.Until(f.t, func() bool { return strings.Contains(f.log.String(), text) }, text, " in\n", f.log)
+// installs returns how many configurations these daemons have installed.
+func installs(daemons ...*filed) (n uint64) {
+	for _, f := range daemons {
+		f.look(func(m *node.Machine) { n += m.Stats().Order.Installs })
+	}
+	return n
+}
+
+// startRing starts daemons of one file, and waits until they form a ring in the given order.
+func startRing(t *testing.T, text string, names ...string) (daemons []*filed) {
+	t.Helper()
+	for _, name := range names {
+		daemons = append(daemons, startFiled(t, name, text))
+	}
+	for _, f := range daemons {
+		f.until(strings.Join(names, " "))
+	}
+	return daemons
 }
 
 // segment is a segment with one daemon.
@@ -145,8 +151,7 @@ func TestReload(t *testing.T) {
 	addr, other := testport.Addr(t), testport.Addr(t)
 	me := segment("a", addr)
 	f := startFiled(t, "a", me+"Window = 100\nPersonalWindow = 50\n")
-	var installs uint64
-	f.look(func(m *node.Machine) { installs = m.Stats().Order.Installs })
+	before := installs(f)
 	for _, x := range []struct {
 		what, file       string
 		changed, restart []string // parts of the sentences; nil: none
@@ -193,11 +198,9 @@ func TestReload(t *testing.T) {
 			t.Errorf("%s: windows %v, want %v", x.what, got, x.windows)
 		}
 	}
-	f.look(func(m *node.Machine) {
-		if n := m.Stats().Order.Installs; n != installs {
-			t.Errorf("%d configurations were installed by reloads", n-installs)
-		}
-	})
+	if n := installs(f) - before; n != 0 {
+		t.Errorf("%d configurations were installed by reloads", n)
+	}
 	if n := strings.Count(f.log.String(), `level=ERROR msg="configuration not reloaded`); n != 6 {
 		t.Errorf("%d refusals in the log\n%s", n, f.log)
 	}
@@ -227,10 +230,6 @@ func TestReloadAddsAndRemoves(t *testing.T) {
 		if _, err := f.host.Reload(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-	}
-	installs := func(f *filed) (n uint64) {
-		f.look(func(m *node.Machine) { n = m.Stats().Order.Installs })
-		return n
 	}
 	dc := startFiled(t, "c", three)
 	dc.until("c")
@@ -274,14 +273,12 @@ func TestReloadByOperator(t *testing.T) {
 		}
 		return nil, nil, nil
 	}})
-	operator := admin.NewClient(f.socket(), admin.DialOptions{})
-	defer operator.Close()
 	reload := func(text string) (api.Reloaded, error) {
 		f.write(text)
-		return operator.Reload(t.Context())
+		return f.operator.Reload(t.Context())
 	}
 	missing := func() int {
-		m, err := operator.Members(t.Context())
+		m, err := f.operator.Members(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -304,7 +301,7 @@ func TestReloadByOperator(t *testing.T) {
 	if err != nil || len(r.Changed) != 4 || len(r.Ignored) != 0 || prepared != 1 || applied != 1 {
 		t.Errorf("much: %+v, %v, asked %d times, applied %d times", r, err, prepared, applied)
 	}
-	st, err := operator.Status(t.Context())
+	st, err := f.operator.Status(t.Context())
 	if err != nil || !st.DangerousMonitor || st.LogLevel != "error" || missing() != 1 {
 		t.Errorf("dangerous %v, level %s, %d missing, %v", st.DangerousMonitor, st.LogLevel, missing(), err)
 	}
@@ -324,10 +321,7 @@ func TestReloadByOperator(t *testing.T) {
 
 // Access files are read again by every reload. That changes nothing else: windows that an operator has set stay.
 func TestReloadOfAccessFilesKeepsWindows(t *testing.T) {
-	networks := filepath.Join(t.TempDir(), "networks")
-	if err := os.WriteFile(networks, []byte("local\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	networks := file(t, "local\n")
 	addr := testport.Addr(t)
 	f := startFiled(t, "a", segment("a", addr)+"AllowedAuthMethods = IP\nAccessIPFile = \""+networks+"\"\n")
 	f.look(func(m *node.Machine) {
@@ -343,9 +337,7 @@ func TestReloadOfAccessFilesKeepsWindows(t *testing.T) {
 			t.Errorf("windows %v after a reload that changes nothing", w)
 		}
 	}
-	if err := os.WriteFile(networks, []byte("local\n10.0.0.1\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, networks, "local\n10.0.0.1\n")
 	if r, err := f.host.Reload(t.Context()); err != nil || len(r.Changed) != 1 || r.Changed[0] != "AccessIPFile: entries of "+networks {
 		t.Errorf("other networks: %+v, %v", r, err)
 	}
@@ -396,7 +388,7 @@ func TestReloadNamesRestartOnce(t *testing.T) {
 		{"DaemonUser = z", true, 3}} {
 		f.write(me + x.file)
 		var out strings.Builder
-		reach := monitor.Reach{Admin: []string{f.socket()}}
+		reach := monitor.Reach{Admin: []string{f.socket}}
 		if err := monitor.Reload(t.Context(), reach, monitor.Output{}, &out); err != nil {
 			t.Fatal(err)
 		}

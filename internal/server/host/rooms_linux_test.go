@@ -17,7 +17,6 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
-	"evensong/internal/testing/testwait"
 )
 
 // lent is a machine that counts datagrams with a room.
@@ -58,14 +57,7 @@ func TestRooms(t *testing.T) {
 			for _, d := range ds {
 				d.until("a b")
 				d.awaitProbes() // a lost probe is retransmitted late, so all messages could go as single datagrams
-				c, err := dial(t, "evensong://"+d.host.ListenAddrs()[0].String(), client.WithMembership(false))
-				if err != nil {
-					t.Fatal(err)
-				}
-				if _, err := c.JoinAcked(t.Context(), "g"); err != nil {
-					t.Fatal(err)
-				}
-				cs = append(cs, c)
+				cs = append(cs, d.join("g"))
 			}
 			for k, c := range cs {
 				go func() {
@@ -78,19 +70,14 @@ func TestRooms(t *testing.T) {
 				}()
 			}
 			for _, c := range cs {
-				next := make([]int, len(cs))
-				for next[0]+next[1] < 2*each {
-					e, err := c.Next(testwait.Context(t))
-					if err != nil {
-						t.Fatal(err)
+				got := make([]int, len(cs))
+				for range 2 * each {
+					m := next[*client.Message](t, c)
+					k := int(m.Type)
+					if !bytes.Equal(m.Data, numberedBody(k, got[k], size)) {
+						t.Fatalf("what came as message %d of client %d is not what was sent", got[k], k)
 					}
-					if m, ok := e.(*client.Message); ok {
-						k := int(m.Type)
-						if !bytes.Equal(m.Data, numberedBody(k, next[k], size)) {
-							t.Fatalf("what came as message %d of client %d is not what was sent", next[k], k)
-						}
-						next[k]++
-					}
+					got[k]++
 				}
 			}
 			for i, d := range ds {

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/buf"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/seal"
 )
@@ -126,20 +125,10 @@ func meetBoxes(t testing.TB, a, b *seal.Box) {
 	}
 }
 
-// taker is a machine that takes datagrams.
-type taker struct {
-	echo
-	taken int
-}
-
-func (m *taker) HandleDatagram(time.Duration, netip.AddrPort, []byte, *buf.Buffer, *Effects) {
-	m.taken++
-}
-
 // No datagram takes memory, sealed or opened, and one that is refused only for its line in the log.
 func TestSealingAllocates(t *testing.T) {
 	from := netip.MustParseAddrPort("127.0.0.1:1")
-	m := &taker{}
+	m := &echo{}
 	c := &core{shell: &sent{}, stats: &Stats{}, m: m, cfg: &Config{}}
 	c.sealing.box = seal.New(clusterKeys(t, 1))
 	peer := seal.New(clusterKeys(t, 1))
@@ -155,15 +144,15 @@ func TestSealingAllocates(t *testing.T) {
 	if n := testing.AllocsPerRun(100, func() {
 		buf = peer.Seal(buf[:0], sends[0].Bytes)
 		c.handleDatagram(from, buf, nil)
-	}); n != 0 || m.taken != 101 {
-		t.Errorf("opening: %v allocations, %d taken", n, m.taken)
+	}); n != 0 || m.pings != 101 {
+		t.Errorf("opening: %v allocations, %d taken", n, m.pings)
 	}
 	c.sealing.noted = map[refusedBy]time.Duration{{from.Addr(), seal.Plain}: 0, {from.Addr(), seal.Replayed}: 0}
 	if n := testing.AllocsPerRun(100, func() {
 		c.handleDatagram(from, sends[0].Bytes, nil)
 		c.handleDatagram(from, buf, nil)
-	}); n != 0 || m.taken != 101 {
-		t.Errorf("refusing: %v allocations, %d taken", n, m.taken)
+	}); n != 0 || m.pings != 101 {
+		t.Errorf("refusing: %v allocations, %d taken", n, m.pings)
 	}
 }
 
@@ -200,31 +189,24 @@ func TestRefusedIsNotedByAddress(t *testing.T) {
 
 // Both loops seal and open, datagrams of all lengths.
 func TestSealingLoops(t *testing.T) {
-	for name, kind := range map[string]LoopKind{"epoll": LoopEpoll, "portable": LoopPortable} {
-		if kind == LoopEpoll && !haveEpoll {
-			continue
+	forEachLoop(t, func(t *testing.T, cfg Config) {
+		cfg.Keys = clusterKeys(t, 1, 2)
+		a, b := &echo{}, &echo{}
+		ha := start(t, cfg, a)
+		cfg.Keys = clusterKeys(t, 2, 1) // it sends with the other one
+		hb := start(t, cfg, b)
+		ask := func(n int) {
+			ping := append([]byte("p"), make([]byte, n)...)
+			ha.core.send([]packet.Send{{To: []netip.AddrPort{hb.Addr()}, Bytes: ping}})
 		}
-		t.Run(name, func(t *testing.T) {
-			cfg := local(kind)
-			cfg.Keys = clusterKeys(t, 1, 2)
-			a, b := &echo{}, &echo{}
-			ha := start(t, cfg, a)
-			cfg.Keys = clusterKeys(t, 2, 1) // it sends with the other one
-			hb := start(t, cfg, b)
-			ask := func(n int) {
-				do(t, ha, func() {
-					ha.core.send([]packet.Send{{To: []netip.AddrPort{hb.Addr()}, Bytes: append([]byte("p"), make([]byte, n)...)}})
-				})
-			}
-			eventually(t, ha, "an answer", func() bool {
-				ha.core.send([]packet.Send{{To: []netip.AddrPort{hb.Addr()}, Bytes: []byte("p")}})
-				return a.pings > 0
-			})
-			// Answers of the first ones may still be on their way: these are longer.
-			for _, n := range []int{1, 100, 1427, 9000, packet.MaxDatagram - seal.Overhead - 1} {
-				ask(n)
-				eventually(t, ha, "an answer", func() bool { return a.longest == n+1 })
-			}
+		eventually(t, ha, "an answer", func() bool {
+			ask(0)
+			return a.pings > 0
 		})
-	}
+		// Answers of the first ones may still be on their way: these are longer.
+		for _, n := range []int{1, 100, 1427, 9000, packet.MaxDatagram - seal.Overhead - 1} {
+			do(t, ha, func() { ask(n) })
+			eventually(t, ha, "an answer", func() bool { return a.longest == n+1 })
+		}
+	})
 }

@@ -6,21 +6,15 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"evensong/client"
-	"evensong/internal/admin"
-	"evensong/internal/proto/node"
-	"evensong/internal/server/config"
-	"evensong/internal/server/host"
 	"evensong/internal/server/seal"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
@@ -99,58 +93,30 @@ func TestSealedCluster(t *testing.T) {
 	for i, n := range names {
 		text = segment(n, addrs[i]) + text
 	}
-	keys := filepath.Join(t.TempDir(), "key")
-	write := func(text string) {
-		t.Helper()
-		if err := os.WriteFile(keys, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("# the cluster's key\n" + secretA + "\n")
+	keys := file(t, "# the cluster's key\n"+secretA+"\n")
 	text += "ClusterKeyFile = \"" + keys + "\"\n"
-	var ds []*filed
-	for _, n := range names {
-		ds = append(ds, startFiled(t, n, text))
-	}
+	ds := startRing(t, text, "c", "b", "a")
 	var cs []*client.Conn
-	for i := range ds {
-		ds[i].until("c b a")
-	}
 	for i, d := range ds {
-		c, err := dial(t, d.host.ListenAddrs()[0].String(), client.WithName(fmt.Sprintf("c%d", i)))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := d.connect("", client.WithName(fmt.Sprintf("c%d", i)))
 		if err := c.Join(t.Context(), "g"); err != nil {
 			t.Fatal(err)
 		}
 		cs = append(cs, c)
 	}
 	for _, c := range cs {
-		for {
-			ev, err := c.Next(testwait.Context(t))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if v, ok := ev.(*client.View); ok && len(v.Members) == len(cs) {
-				break
-			}
+		for members := 0; members != len(cs); {
+			members = len(next[*client.View](t, c).Members)
 		}
 	}
-	installs := func() (n uint64) {
-		for _, d := range ds {
-			d.look(func(m *node.Machine) { n += m.Stats().Order.Installs })
-		}
-		return n
-	}
-	before := installs()
+	before := installs(ds...)
 	exchange(t, cs, "at first")
 	for _, step := range []struct{ file, says string }{
 		{secretA + "\n" + secretB + "\n", "encrypts with " + keyID(t, secretA) + ", also decrypts with " + keyID(t, secretB)},
 		{secretB + "\n" + secretA + "\n", "encrypts with " + keyID(t, secretB) + ", also decrypts with " + keyID(t, secretA)},
 		{secretB + "\n", "encrypts with " + keyID(t, secretB)},
 	} {
-		write(step.file)
+		writeFile(t, keys, step.file)
 		for _, d := range ds {
 			r, err := d.host.Reload(t.Context())
 			if err != nil || len(r.Changed) != 1 || len(r.Restart) != 0 || r.Changed[0] != "cluster key: the daemon now "+step.says {
@@ -160,14 +126,14 @@ func TestSealedCluster(t *testing.T) {
 		}
 	}
 	for what, bad := range map[string]string{"nothing": "# nothing\n", "no key": "secret\n", "a key twice": secretB + "\n" + secretB + "\n"} {
-		write(bad)
+		writeFile(t, keys, bad)
 		for _, d := range ds {
 			if r, err := d.host.Reload(t.Context()); !errors.Is(err, setup.ErrReload) || !strings.Contains(err.Error(), keys) || strings.Contains(err.Error(), secretB) {
 				t.Errorf("%s: %+v, %v", what, r, err)
 			}
 		}
 	}
-	write(secretB + "\n")
+	writeFile(t, keys, secretB+"\n")
 	if runtime.GOOS != "windows" {
 		os.Chmod(keys, 0o644) // 0640 is safe if root owns the file
 		if _, err := ds[0].host.Reload(t.Context()); !errors.Is(err, setup.ErrReload) || !strings.Contains(err.Error(), "other users can read") {
@@ -176,7 +142,7 @@ func TestSealedCluster(t *testing.T) {
 		os.Chmod(keys, 0o600)
 	}
 	exchange(t, cs, "after what was refused")
-	if n := installs() - before; n != 0 {
+	if n := installs(ds...) - before; n != 0 {
 		t.Errorf("%d configurations were installed meanwhile", n)
 	}
 	for _, d := range ds {
@@ -187,9 +153,8 @@ func TestSealedCluster(t *testing.T) {
 			t.Error("a secret is in the log")
 		}
 	}
-	operator := admin.NewClient(ds[0].socket(), admin.DialOptions{})
-	defer operator.Close()
-	if st, err := operator.Status(t.Context()); err != nil || !slices.Equal(st.Host.ClusterKeys, []string{keyID(t, secretB)}) {
+	st, err := ds[0].operator.Status(t.Context())
+	if err != nil || !slices.Equal(st.Host.ClusterKeys, []string{keyID(t, secretB)}) {
 		t.Errorf("the status has keys %v, %v", st.Host.ClusterKeys, err)
 	}
 	// A change between a key and no key needs a restart.
@@ -273,13 +238,7 @@ func TestOutsider(t *testing.T) {
 	b := startFiled(t, "b", text) // starts after that was sent
 	a.until("alpha-bravo b")
 	b.until("alpha-bravo b")
-	installs := func() (n uint64) {
-		for _, f := range []*filed{a, b} {
-			f.look(func(m *node.Machine) { n += m.Stats().Order.Installs })
-		}
-		return n
-	}
-	before := installs()
+	before := installs(a, b)
 	for range 20 {
 		last := ignored(b)
 		for _, d := range heard {
@@ -299,33 +258,13 @@ func TestOutsider(t *testing.T) {
 		m := b.host.Stats().Sealing.Ignored()
 		return m["forged"] >= 10 && m["format"] >= 10 && m["unsealed"] >= 10 && m["replayed"] >= 10
 	}, "ignored datagrams of each kind")
-	if m, n := a.members(), b.members(); m != "alpha-bravo b" || n != m || installs() != before {
-		t.Errorf("%q and %q are left, and %d configurations were installed", m, n, installs()-before)
+	if m, n := a.members(), b.members(); m != "alpha-bravo b" || n != m || installs(a, b) != before {
+		t.Errorf("%q and %q are left, and %d configurations were installed", m, n, installs(a, b)-before)
 	}
 	for _, want := range []string{"ignoring datagrams that the cluster key cannot decrypt", "ignoring unencrypted datagrams"} {
 		b.awaitLog(want)
 		if s := b.log.String(); strings.Count(s, want) != 1 || !strings.Contains(s, "peer="+here.String()) {
 			t.Errorf("%q stands in the log %d times\n%s", want, strings.Count(s, want), s)
 		}
-	}
-}
-
-// What sealing adds is taken off the packets, so that no datagram is longer than without it.
-func TestSealedPacketBytes(t *testing.T) {
-	for directive, want := range map[string]int{"": 1472, "PacketBytes = 8972\n": 8972} {
-		c, err := config.Parse("test.conf", []byte("Spread_Segment 10.1.0.255 { a 10.1.0.1 }\n"+directive+keyLine(t, secretA)))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n := setup.RingConfig(&c).PacketBytes + seal.Overhead; n != want {
-			t.Errorf("%q: datagrams of %d bytes, want %d", directive, n, want)
-		}
-	}
-	c, err := config.Parse("test.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\nPacketBytes = 520\n"+keyLine(t, secretA)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := setup.Assemble(&c, 0, slog.New(slog.DiscardHandler)); !errors.Is(err, host.ErrConfig) || !strings.Contains(err.Error(), "test.conf:2") {
-		t.Errorf("no room: %v", err)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
+	"evensong/internal/server/seal"
 	"evensong/internal/server/setup"
 	"evensong/internal/server/transport"
 )
@@ -21,11 +22,7 @@ import (
 // assembled is what daemon name of a file runs with.
 func assembled(t *testing.T, file, name string, change func(*config.Config)) (setup.Config, error) {
 	t.Helper()
-	parsed, err := config.Parse("test.conf", []byte(file))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, err := config.Assemble(&parsed, nil, func(string) (string, bool) { return "", false }, nil)
+	c, err := config.Assemble(parse(t, file), nil, func(string) (string, bool) { return "", false }, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,14 +179,20 @@ func TestDatagramPath(t *testing.T) {
 	}
 }
 
+// What sealing adds is taken off the packets, so that no datagram is longer than without it.
 func TestPacketBytes(t *testing.T) {
-	for file, want := range map[string]int{"": 1472, "PacketBytes = 8972": 8972} {
-		c, err := config.Parse("test.conf", []byte("Spread_Segment 10.1.0.255 { a 10.1.0.1 }\n"+file))
-		if err != nil {
-			t.Fatal(err)
+	key := keyLine(t, secretA)
+	for sealing, overhead := range map[string]int{"": 0, key: seal.Overhead} {
+		for directive, want := range map[string]int{"": 1472, "PacketBytes = 8972\n": 8972} {
+			c := parse(t, "Spread_Segment 10.1.0.255 { a 10.1.0.1 }\n"+directive+sealing)
+			if n := setup.RingConfig(c).PacketBytes + overhead; n != want {
+				t.Errorf("%q: datagrams of %d bytes, want %d", directive+sealing, n, want)
+			}
 		}
-		if n := setup.RingConfig(&c).PacketBytes; n != want {
-			t.Errorf("%q: packets of %d bytes, want %d", file, n, want)
-		}
+	}
+	c := parse(t, "Spread_Segment unicast { a 127.0.0.1 }\nPacketBytes = 520\n"+key)
+	_, _, err := setup.Assemble(c, 0, slog.New(slog.DiscardHandler))
+	if !errors.Is(err, host.ErrConfig) || !strings.Contains(err.Error(), "test.conf:2") {
+		t.Errorf("no room: %v", err)
 	}
 }

@@ -28,22 +28,12 @@ func TestLargerPackets(t *testing.T) {
 			t.Parallel()
 			text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1  b 127.0.0.2  c 127.0.0.3 }\nDatagramPath = %s\n", testport.Addr(t).Port(), r.path)
 			text += steady
-			var daemons []*filed
-			for _, name := range []string{"a", "b", "c"} {
-				daemons = append(daemons, startFiled(t, name, text))
-			}
+			daemons := startRing(t, text, "a", "b", "c")
 			for _, d := range daemons {
-				d.until("a b c")
 				d.awaitProbes()
 			}
-			c, err := dial(t, "evensong://"+daemons[1].host.ListenAddrs()[0].String(), client.WithMembership(false))
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := daemons[1].join("room")
 			ctx := testwait.Context(t)
-			if _, err := c.JoinAcked(ctx, "room"); err != nil {
-				t.Fatal(err)
-			}
 			status := func() (s ring.Status) {
 				daemons[1].look(func(m *node.Machine) { s = m.Status(0).Ring })
 				return s
@@ -59,13 +49,7 @@ func TestLargerPackets(t *testing.T) {
 				if err := c.Multicast(ctx, client.Agreed, 0, body, "room"); err != nil {
 					t.Fatal(err)
 				}
-				for got := false; !got; {
-					e, err := c.Next(ctx)
-					if err != nil {
-						t.Fatal(err)
-					}
-					_, got = e.(*client.Message)
-				}
+				next[*client.Message](t, c)
 			}
 		})
 	}

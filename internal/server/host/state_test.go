@@ -5,7 +5,6 @@ package host
 import (
 	"bytes"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -21,14 +20,10 @@ func TestStableStorage(t *testing.T) {
 		cfg.StateDir = dir
 		m := &echo{}
 		h := start(t, cfg, m)
-		if _, err := Start(cfg, func(Boot) (Machine, error) { return &echo{}, nil }); err == nil || !strings.Contains(err.Error(), "another daemon") {
+		if _, err := Start(cfg, buildEcho); err == nil || !strings.Contains(err.Error(), "another daemon") {
 			t.Errorf("two daemons with one state: %v", err)
 		}
-		u, err := net.DialUDP("udp4", nil, net.UDPAddrFromAddrPort(h.Addr()))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer u.Close()
+		u := dialUDP(t, h)
 		for range 5 {
 			if _, err := u.Write([]byte("store")); err != nil {
 				t.Fatal(err)
@@ -43,6 +38,7 @@ func TestStableStorage(t *testing.T) {
 			}
 		})
 		// A failing disk is reported, not hidden.
+		var err error
 		if os.Getuid() == 0 {
 			err = os.Rename(dir, dir+".gone") // a removal would race with the daemon's other files
 		} else {
@@ -110,7 +106,7 @@ func TestNewerRingFileStopsStart(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, statedir.RingFile), newer, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, func(Boot) (Machine, error) { return &echo{}, nil })
+	_, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, buildEcho)
 	if err == nil || strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "newer release") {
 		t.Errorf("start over a newer file: %v", err)
 	}

@@ -11,73 +11,20 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"os"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/client"
-	"evensong/internal/admin"
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/node"
-	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcert"
-	"evensong/internal/testing/testcluster"
-	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
-
-// secured is a daemon that accepts TLS.
-type secured struct {
-	host     *setup.Daemon
-	tcp      string
-	log      *logBuffer
-	operator *admin.Client
-}
-
-// serveTLS starts one with directives, on the given loop.
-func serveTLS(t *testing.T, loop host.LoopKind, directives string) *secured {
-	t.Helper()
-	c, err := config.Parse("test.conf", []byte("Spread_Segment unicast { a 127.0.0.1 }\n"+directives))
-	if err != nil {
-		t.Fatal(err)
-	}
-	path := filepath.Join(testcluster.ShortDir(t), "s")
-	c.Local.UnixSockets, c.Local.Listen, c.Admin.Socket = []string{path}, []string{"127.0.0.1:0"}, path+".admin"
-	c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")}
-	s := &secured{log: &logBuffer{}}
-	logger := slog.New(slog.NewTextHandler(s.log, &slog.HandlerOptions{Level: slog.LevelDebug}))
-	s.host = testdaemon.OnSockets(t).Serve(c, 0, logger, func(c *setup.Config) { c.Loop = loop })
-	t.Cleanup(func() {
-		if err := s.host.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	s.tcp = s.host.ListenAddrs()[0].String()
-	s.operator = admin.NewClient(path+".admin", admin.DialOptions{})
-	t.Cleanup(s.operator.Close)
-	return s
-}
-
-// eachLoop runs a test with each loop that this system has.
-func eachLoop(t *testing.T, f func(t *testing.T, loop host.LoopKind)) {
-	t.Run("portable", func(t *testing.T) { f(t, host.LoopPortable) })
-	if runtime.GOOS == "linux" {
-		t.Run("epoll", func(t *testing.T) { f(t, host.LoopEpoll) })
-	}
-}
-
-// logged waits for a line of the log.
-func (s *secured) logged(t *testing.T, part string) {
-	t.Helper()
-	testwait.Until(t, func() bool { return strings.Contains(s.log.String(), part) }, part, " in the log\n", s.log)
-}
 
 // TestTLSOfARealDaemon: sessions of both client protocols work through TLS. The rules know their certificates, and
 // operators see them. Connections without TLS are refused, logged and counted.
@@ -86,15 +33,13 @@ func TestTLSOfARealDaemon(t *testing.T) {
 	dir := t.TempDir()
 	cert, key := ca.Sign(nil).Files(t, dir, "daemon")
 	directives := fmt.Sprintf("TLSCertificate = %q\nTLSKey = %q\nTLSClientCA = %q\nTLSClientAuth = optional\nTLSRequired = yes\nAccessRules {\n allow join group=vault cert=alice\n deny join group=vault\n}\n", cert, key, ca.File(dir))
-	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
-		s := serveTLS(t, loop, directives)
+	host.EachLoop(t, func(t *testing.T, loop host.LoopKind) {
+		s := serve(t, loop, directives)
 		for _, scheme := range []string{"", "evensong://"} {
 			for _, who := range []string{"alice", "bob"} {
 				p := ca.Named(who)
-				c, err := dial(t, scheme+s.tcp, client.WithName("x"), client.WithTLS(&tls.Config{RootCAs: ca.Pool, Certificates: []tls.Certificate{p.TLS}}))
-				if err != nil {
-					t.Fatal(err)
-				}
+				secure := &tls.Config{RootCAs: ca.Pool, Certificates: []tls.Certificate{p.TLS}}
+				c := s.connect(scheme, client.WithName("x"), client.WithTLS(secure))
 				if err := c.Join(t.Context(), "vault"); err != nil {
 					t.Fatal(err)
 				}
@@ -116,21 +61,18 @@ func TestTLSOfARealDaemon(t *testing.T) {
 				t.Errorf("%splain: %v", scheme, err)
 			}
 		}
-		s.logged(t, "the client does not use TLS, and this daemon requires it over TCP: connect with TLS, or to the Unix socket on this machine")
-		s.logged(t, "the client does not use TLS, and this daemon requires it over TCP: use TLS with evensongs://")
+		const plain = "the client does not use TLS, and this daemon requires it over TCP: "
+		s.awaitLog(plain + "connect with TLS, or to the Unix socket on this machine")
+		s.awaitLog(plain + "use TLS with evensongs://")
 
-		nc, err := net.Dial("tcp", s.tcp)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer nc.Close()
+		nc := host.Connect(t, "tcp", s.tcp)
 		io.WriteString(nc, "\x16\x03\x01\x00\x05hello")
 		io.Copy(io.Discard, nc)
-		s.logged(t, "the TLS handshake with the client failed: ")
+		s.awaitLog("the TLS handshake with the client failed: ")
 		if _, err := dial(t, "evensongs://"+s.tcp, client.WithTLS(nil)); !errors.Is(err, client.ErrAuth) {
 			t.Errorf("a client that trusts nobody: %v", err)
 		}
-		s.logged(t, "the client rejects TLSCertificate")
+		s.awaitLog("the client rejects TLSCertificate")
 		st, err := s.operator.Status(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -195,7 +137,7 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 	t.Parallel()
 	ca := testcert.New(t)
 	cert, key := ca.Sign(nil).Files(t, t.TempDir(), "daemon")
-	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
+	host.EachLoop(t, func(t *testing.T, loop host.LoopKind) {
 		t.Parallel()
 		m := &punctual{t: t, due: map[uint64]time.Duration{}}
 		text := segment("a", testport.Addr(t)) + fmt.Sprintf("TLSCertificate = %q\nTLSKey = %q\n", cert, key)
@@ -206,20 +148,16 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 			m.Machine = n
 			return m
 		})
-		addr := f.host.ListenAddrs()[0].String()
 		began := time.Now() // before the daemon starts its timers, so that a slow test cannot make them look short
 		// It is silent after its handshake.
-		idle := tls.Client(dialTCP(t, addr), &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"})
+		idle := tls.Client(host.Connect(t, "tcp", f.tcp), &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"})
 		if err := idle.Handshake(); err != nil {
 			t.Fatal(err)
 		}
-		nc := dialTCP(t, addr)
+		nc := host.Connect(t, "tcp", f.tcp)
 		nc.Write([]byte{0x16, 3, 1})
 		f.look(func(*node.Machine) { m.running = true })
 		for _, c := range []net.Conn{nc, idle} {
-			if err := c.SetReadDeadline(testwait.Deadline()); err != nil {
-				t.Fatal(err)
-			}
 			if _, err := io.Copy(io.Discard, c); err != nil {
 				t.Error(err)
 			}
@@ -233,30 +171,20 @@ func TestTLSHandshakeHasADeadline(t *testing.T) {
 				t.Errorf("sessions have ended without their timers: %v", m.due)
 			}
 		})
-		const reason = "the client did not complete its connect message in time"
-		testwait.Until(t, func() bool { return strings.Contains(f.log.String(), reason) }, reason, " in\n", f.log)
+		f.awaitLog("the client did not complete its connect message in time")
 	})
-}
-
-func dialTCP(t *testing.T, addr string) net.Conn {
-	t.Helper()
-	c, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { c.Close() })
-	return c
 }
 
 // TestNoTLS: without a certificate, the daemon answers a TLS hello with an alert. Its log has the remedy.
 func TestNoTLS(t *testing.T) {
-	eachLoop(t, func(t *testing.T, loop host.LoopKind) {
-		s := serveTLS(t, loop, "")
+	host.EachLoop(t, func(t *testing.T, loop host.LoopKind) {
+		s := serve(t, loop, "")
 		_, err := dial(t, "evensongs://"+s.tcp)
 		if err == nil || !strings.Contains(err.Error(), "the daemon does not offer TLS") {
 			t.Errorf("got %v", err)
 		}
-		s.logged(t, "the client uses TLS, which this daemon does not offer: set TLSCertificate and TLSKey, or connect without TLS")
+		s.awaitLog("the client uses TLS, which this daemon does not offer: " +
+			"set TLSCertificate and TLSKey, or connect without TLS")
 		if st, err := s.operator.Status(t.Context()); err != nil || st.Clients.Closed["tls"] != 1 {
 			t.Errorf("counted: %v, %v", st.Clients.Closed, err)
 		}
@@ -276,20 +204,15 @@ func TestReloadOfTLS(t *testing.T) {
 	if log := f.log.String(); !strings.Contains(log, `msg="TLS is enabled for clients" certificate="certificate for localhost, `) {
 		t.Errorf("the start does not say which certificate is in force:\n%s", log)
 	}
-	addr := "evensongs://" + f.host.ListenAddrs()[0].String()
 	try := func(pool *x509.CertPool) error {
 		ctx := testwait.Context(t)
-		c, err := client.Dial(ctx, addr, client.WithTLS(&tls.Config{RootCAs: pool}))
+		c, err := client.Dial(ctx, "evensongs://"+f.tcp, client.WithTLS(&tls.Config{RootCAs: pool}))
 		if err == nil {
 			c.Close()
 		}
 		return err
 	}
-	stays, err := client.Dial(t.Context(), addr, client.WithName("stays"), client.WithTLS(&tls.Config{RootCAs: ca.Pool}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stays.Close()
+	stays := f.connect("evensongs://", client.WithName("stays"), client.WithTLS(&tls.Config{RootCAs: ca.Pool}))
 	reload := func(what string, changed string, refused string) {
 		t.Helper()
 		r, err := f.host.Reload(t.Context())
@@ -304,11 +227,9 @@ func TestReloadOfTLS(t *testing.T) {
 			t.Errorf("%s: %+v, want %q", what, r, changed)
 		}
 	}
-	operator := admin.NewClient(f.socket(), admin.DialOptions{})
-	defer operator.Close()
 	shown := func(what string, want *api.TLSState) {
 		t.Helper()
-		st, err := operator.Status(t.Context())
+		st, err := f.operator.Status(t.Context())
 		if err == nil && want != nil && st.TLS != nil { // the tests of package control check From
 			want.Warning = api.ExpiryWarning{From: st.TLS.Warning.From, Expires: want.Expires}
 		}
@@ -327,9 +248,7 @@ func TestReloadOfTLS(t *testing.T) {
 	shown("the start", &api.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: first.TLS.Leaf.NotAfter})
 	reload("the same", "", "")
 
-	if err := os.WriteFile(key, []byte("no key"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, key, "no key")
 	f.write(with + "Window = 100\n")
 	reload("a bad key", "", "daemon.key: error: failed to find any PEM data in key input")
 	if err := try(ca.Pool); err != nil {
@@ -370,14 +289,9 @@ func TestReloadOfTLS(t *testing.T) {
 	}
 	f.write(with + "TLSRequired = yes\n")
 	reload("TLS required", "TLSRequired", "")
-	stays, err = client.Dial(t.Context(), "evensongs://"+f.host.ListenAddrs()[0].String(),
-		client.WithTLS(&tls.Config{RootCAs: next.Pool}))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stays.Close()
+	stays = f.connect("evensongs://", client.WithTLS(&tls.Config{RootCAs: next.Pool}))
 	shown("TLS required", &api.TLSState{Required: true, ClientCertificates: "none", Certificate: localhost, Expires: end})
-	if _, err := client.Dial(t.Context(), f.host.ListenAddrs()[0].String()); !errors.Is(err, client.ErrAuth) {
+	if _, err := client.Dial(t.Context(), f.tcp); !errors.Is(err, client.ErrAuth) {
 		t.Errorf("plain: %v", err)
 	}
 	f.write(me)

@@ -111,10 +111,7 @@ func TestTLSEcho(t *testing.T) {
 			})
 		}
 		plain := dial(t, h) // the same port
-		plain.Write([]byte("plain"))
-		if _, err := io.ReadFull(plain, make([]byte, 5)); err != nil {
-			t.Error(err)
-		}
+		wantEcho(t, plain, "plain")
 		wg.Wait()
 		eventually(t, h, "all closed", func() bool { return m.closed == 3 && len(m.certs) == 3 })
 		s := h.Stats()
@@ -130,11 +127,7 @@ func TestTLSByteByByte(t *testing.T) {
 	forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
 		h := start(t, cfg, &echo{})
 		c := tls.Client(dribble{dial(t, h)}, config)
-		c.Write([]byte("hello"))
-		got := make([]byte, 5)
-		if _, err := io.ReadFull(c, got); err != nil || string(got) != "hello" {
-			t.Errorf("%q, %v", got, err)
-		}
+		wantEcho(t, c, "hello")
 	})
 }
 
@@ -194,10 +187,7 @@ func TestTLSBadClients(t *testing.T) {
 			}
 			c.Close()
 		}
-		other.Write([]byte("fine"))
-		if _, err := io.ReadFull(other, make([]byte, 4)); err != nil {
-			t.Error(err)
-		}
+		wantEcho(t, other, "fine")
 		eventually(t, h, "connections gone", func() bool { return h.Stats().Sessions.Load() == 1 && h.Stats().Closing.Load() == 0 })
 	})
 }
@@ -237,10 +227,7 @@ func TestTLSSlowHandshakes(t *testing.T) {
 			dial(t, h).Write([]byte{recordHandshake, 3, 1})
 		}
 		c := dialTLS(t, h, config)
-		c.Write([]byte("hello"))
-		if _, err := io.ReadFull(c, make([]byte, 5)); err != nil {
-			t.Fatal(err)
-		}
+		wantEcho(t, c, "hello")
 		h.Stop()
 		select { // the echo machine has no deadline for handshakes, so a host that waits for them never ends
 		case <-h.Done():
@@ -470,10 +457,7 @@ func TestTLSUnverifiedNames(t *testing.T) {
 			h := start(t, cfg, m)
 			c := dialTLS(t, h, &tls.Config{RootCAs: ca.Pool, ServerName: "localhost",
 				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &mallory.TLS, nil }})
-			c.Write([]byte("x"))
-			if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-				t.Fatal(err)
-			}
+			wantEcho(t, c, "x")
 			do(t, h, func() {
 				if want := []string{""}; !slices.Equal(m.certs, want) {
 					t.Errorf("%v: names %q, want %q", auth, m.certs, want)
@@ -494,10 +478,7 @@ func TestTLSChosenForAClient(t *testing.T) {
 		h := start(t, cfg, m)
 		client := &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"}
 		c := dialTLS(t, h, client)
-		c.Write([]byte("x"))
-		if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
-			t.Error(err)
-		}
+		wantEcho(t, c, "x")
 		old := client.Clone()
 		old.MaxVersion = tls.VersionTLS12
 		if err := tls.Client(dial(t, h), old).Handshake(); err == nil {
