@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,9 +20,7 @@ import (
 func etcdConfig(t testing.TB, text string) *config.Config {
 	t.Helper()
 	users := filepath.Join(t.TempDir(), "users")
-	if err := os.WriteFile(users, []byte("alice:abJnggxhB/yWI\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, users, "alice:abJnggxhB/yWI\n")
 	c, err := config.Parse("f", []byte(strings.NewReplacer("; ", "\n", "USERS", users).Replace(text)+"\n"))
 	if err == nil {
 		c.Access, err = config.LoadAccess(&c)

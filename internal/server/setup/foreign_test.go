@@ -8,8 +8,6 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
-
-	"evensong/internal/server/config"
 )
 
 // TestForeignAddress: a daemon warns if its address does not belong to this machine, unless the configuration has
@@ -24,10 +22,7 @@ func TestForeignAddress(t *testing.T) {
 		{"192.0.2.1", "0.0.0.0:4803", false},
 		{"127.0.0.1", "", false},
 	} {
-		c, err := config.Parse("f", []byte("Spread_Segment unicast { a "+r.addr+" }"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := *parse(t, "Spread_Segment unicast { a "+r.addr+" }")
 		if r.bind != "" {
 			c.Local.Bind = []netip.AddrPort{netip.MustParseAddrPort(r.bind)}
 		}

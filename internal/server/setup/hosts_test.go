@@ -10,8 +10,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"evensong/internal/server/config"
 )
 
 // The hosts have all addresses of each daemon and of this machine, and follow the resolver.
@@ -19,13 +17,7 @@ func TestHostsOfDaemons(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dns := &table{hosts: map[string]string{"c.example": "fd00::3 10.0.0.3"}}
 		const file = "Spread_Segment unicast {\na 10.0.0.1\nb 10.0.0.2 { D 10.0.0.2  C 10.1.0.2 }\nc = c.example\n}\n"
-		c, err := config.Parse("conf", []byte(file))
-		if err == nil {
-			c, err = config.Resolve(t.Context(), c, dns)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := dns.resolve(t, file)
 		peers := peersOf(&c, 0)
 		peers.Resolver = dns
 		peers.Here = func() ([]netip.Addr, error) { return addrsOf("10.0.0.1 10.1.0.1"), nil }

@@ -12,10 +12,7 @@ import (
 
 // TestInForce: settings that a configuration leaves open are shown with the values that the machine of a daemon gets.
 func TestInForce(t *testing.T) {
-	c, err := config.Parse("f", []byte("Spread_Segment unicast:4810 { a 127.0.0.1\n b 127.0.0.2 }\nTokenTimeout = 1000\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := *parse(t, "Spread_Segment unicast:4810 { a 127.0.0.1\n b 127.0.0.2 }\nTokenTimeout = 1000\n")
 	got, err := InForce(&c, 1)
 	if err != nil {
 		t.Fatal(err)

@@ -103,10 +103,7 @@ func TestLocateWaitsForDNS(t *testing.T) {
 		{"a": "10.0.0.1", "b": "10.0.0.2"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			c, err := config.Parse("file", []byte("Spread_Segment unicast {\n a\n b { D 0.0.0.0 C inner }\n}"))
-			if err != nil {
-				t.Fatal(err)
-			}
+			c := *parse(t, "Spread_Segment unicast {\n a\n b { D 0.0.0.0 C inner }\n}")
 			dns := &table{hosts: first}
 			time.AfterFunc(time.Minute, func() {
 				dns.set("a", "10.0.0.1")

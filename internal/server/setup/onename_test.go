@@ -147,14 +147,7 @@ func TestHostNameGetsNewAddress(t *testing.T) {
 						return s.pod(name, addr, "a=a.example,b=b.example", "")
 					}
 					return s.start(name, addr, func() config.Config {
-						c, err := config.Parse("f", []byte("Spread_Segment unicast { a = a.example\n b = b.example }"))
-						if err == nil {
-							c, err = config.Resolve(t.Context(), c, &s.dns)
-						}
-						if err != nil {
-							t.Error(err)
-						}
-						return c
+						return s.dns.resolve(t, "Spread_Segment unicast { a = a.example\n b = b.example }")
 					})
 				}
 				s.dns.set("a.example", "10.0.0.1")

@@ -50,6 +50,16 @@ func (r *table) set(host, addrs string) int {
 	return n
 }
 
+// resolve returns the configuration of a file, with the present addresses of its host names.
+func (r *table) resolve(t *testing.T, file string) config.Config {
+	t.Helper()
+	c, err := config.Resolve(t.Context(), *parse(t, file), r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
 func addrsOf(list string) (out []netip.Addr) {
 	for a := range strings.FieldsSeq(list) {
 		out = append(out, netip.MustParseAddr(a))
@@ -163,27 +173,16 @@ func TestPeersByName(t *testing.T) {
 				Here: func() ([]netip.Addr, error) { return []netip.Addr{at.Addr()}, nil },
 			}})
 		}
-		members := func(h *Daemon) string {
-			list, err := h.Members(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
-			var names []string
-			for _, p := range list {
-				names = append(names, p.Name)
-			}
-			return strings.Join(names, " ")
-		}
 		a, b := daemon("a", "10.0.0.1"), daemon("b", "10.0.0.2")
 		time.Sleep(time.Minute)
-		if got := members(a) + "|" + members(b); got != "a|b" {
+		if got := members(t, a) + "|" + members(t, b); got != "a|b" {
 			t.Fatalf("without an address: %s", got)
 		}
 		if n := dns.set("all.example", "10.0.0.1 10.0.0.2"); n < 2*6 || n > 2*9 {
 			t.Errorf("two daemons alone asked %d times in a minute", n)
 		}
 		time.Sleep(findAlone + time.Second)
-		if got := members(a) + "|" + members(b); got != "a b|a b" {
+		if got := members(t, a) + "|" + members(t, b); got != "a b|a b" {
 			t.Fatalf("with two addresses: %s", got)
 		}
 		dns.set("all.example", "10.0.0.1 10.0.0.2")
@@ -198,10 +197,24 @@ func TestPeersByName(t *testing.T) {
 		}
 		c := start(t, "c", Config{Config: host.Config{Conn: conn}})
 		time.Sleep(findTogether + findAlone + time.Second)
-		if got := members(c); got != "a b c" {
+		if got := members(t, c); got != "a b c" {
 			t.Fatalf("with three addresses: %s", got)
 		}
 	})
+}
+
+// members returns the names in the membership of a daemon.
+func members(t *testing.T, d *Daemon) string {
+	t.Helper()
+	list, err := d.Members(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var names []string
+	for _, p := range list {
+		names = append(names, p.Name)
+	}
+	return strings.Join(names, " ")
 }
 
 // start starts a daemon whose machine has no peers.
@@ -262,27 +275,12 @@ func TestAssemblePeersByName(t *testing.T) {
 // If the resolver does not find a daemon's own name, at the start or at a reload, the daemon keeps its address.
 func TestReloadOwnName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var network transport.Mem
-		dns := &table{hosts: map[string]string{}}
+		s := newSite(t)
 		env := map[string]string{"EVENSONG_NAME": "a", "EVENSONG_PEER": "a=me.example,b=b.example"}
-		c := peersFrom(t, dns, env)
-		cfg, build, err := Assemble(&c, 0, slog.New(slog.DiscardHandler))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if cfg.Conn, err = network.Open(netip.MustParseAddrPort("10.0.0.1:4803")); err != nil {
-			t.Fatal(err)
-		}
-		cfg.Listen, cfg.UnixUsual, cfg.Peers.Resolver = nil, nil, dns
-		cfg.Reread = func(context.Context) (config.Config, error) { return peersFrom(t, dns, env), nil }
-		h, err := Start(cfg, build)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer h.Close()
+		h := s.start("a", "10.0.0.1", func() config.Config { return peersFrom(t, &s.dns, env) })
 		reload := func(me, window string, changed int) {
 			t.Helper()
-			dns.set("me.example", me)
+			s.dns.set("me.example", me)
 			env["EVENSONG_WINDOW"] = window
 			if r, err := h.Reload(t.Context()); err != nil || len(r.Changed) != changed {
 				t.Errorf("me at %q: %v, %v", me, r.Changed, err)
@@ -298,61 +296,26 @@ func TestReloadOwnName(t *testing.T) {
 // form a ring in the order of the file. A reload adds a name.
 func TestFileNamesNotKnownYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var network transport.Mem
-		dns := &table{hosts: map[string]string{}}
+		s := newSite(t)
 		file := "Spread_Segment 10.0.0.255 {\n zoe = zoe.example\n adam = adam.example\n}\n"
 		daemon := func(name, addr string) *Daemon {
-			read := func(context.Context) (config.Config, error) {
-				c, err := config.Parse("spread.conf", []byte(file))
-				if err != nil {
-					return c, err
-				}
-				return config.Resolve(t.Context(), c, dns)
-			}
-			c, err := read(nil)
-			if err != nil {
-				t.Fatal(err)
-			}
-			cfg, build, err := Assemble(&c, c.Index(name), slog.New(slog.DiscardHandler))
-			if err != nil {
-				t.Fatal(err)
-			}
-			at := netip.MustParseAddrPort(addr + ":4803")
-			if cfg.Conn, err = network.Open(at); err != nil {
-				t.Fatal(err)
-			}
-			cfg.Listen, cfg.UnixUsual, cfg.Peers.Resolver, cfg.Reread = nil, nil, dns, read
-			cfg.Peers.Here = func() ([]netip.Addr, error) { return []netip.Addr{at.Addr()}, nil }
-			h, err := Start(cfg, build)
-			if err != nil {
-				t.Fatal(err)
-			}
-			t.Cleanup(func() { h.Close() })
-			return h
+			return s.start(name, addr, func() config.Config { return s.dns.resolve(t, file) })
 		}
-		members := func(want string, hosts ...*Daemon) {
+		wantMembers := func(want string, hosts ...*Daemon) {
 			t.Helper()
 			for _, h := range hosts {
-				list, err := h.Members(t.Context())
-				if err != nil {
-					t.Fatal(err)
-				}
-				var names []string
-				for _, p := range list {
-					names = append(names, p.Name)
-				}
-				if got := strings.Join(names, " "); got != want {
+				if got := members(t, h); got != want {
 					t.Errorf("members %s, want %s", got, want)
 				}
 			}
 		}
 		zoe, adam := daemon("zoe", "10.0.0.1"), daemon("adam", "10.0.0.2")
 		time.Sleep(time.Minute)
-		members("zoe", zoe)
-		members("adam", adam)
-		dns.set("adam.example", "10.0.0.2")
+		wantMembers("zoe", zoe)
+		wantMembers("adam", adam)
+		s.dns.set("adam.example", "10.0.0.2")
 		time.Sleep(findAlone + time.Second)
-		members("zoe adam", zoe, adam)
+		wantMembers("zoe adam", zoe, adam)
 		// The timers fit the distance, though it was unknown at the start.
 		timeout := func(want time.Duration, hosts ...*Daemon) {
 			t.Helper()
@@ -375,10 +338,10 @@ func TestFileNamesNotKnownYet(t *testing.T) {
 			}
 		}
 		bea := daemon("bea", "10.9.0.3")
-		dns.set("bea.example", "10.9.0.3")
-		dns.set("zoe.example", "10.0.0.1")
+		s.dns.set("bea.example", "10.9.0.3")
+		s.dns.set("zoe.example", "10.0.0.1")
 		time.Sleep(findAlone + time.Second)
-		members("zoe adam bea", zoe, adam, bea)
+		wantMembers("zoe adam bea", zoe, adam, bea)
 		timeout(250*time.Millisecond, zoe, adam, bea) // addresses do not choose the timers
 	})
 }

@@ -4,7 +4,6 @@ package setup
 
 import (
 	"fmt"
-	"os"
 	"runtime/debug"
 	"strings"
 	"testing"
@@ -20,10 +19,7 @@ func TestPreflightReadsAdminCertificate(t *testing.T) {
 	if strings.Contains(problems, "AdminKey") {
 		t.Errorf("with a whole key: %s", problems)
 	}
-	err := os.WriteFile(c.Admin.KeyFile, pair.Key[:len(pair.Key)/2], 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, c.Admin.KeyFile, string(pair.Key[:len(pair.Key)/2]))
 	problems = fmt.Sprint(Preflight(c, 0))
 	if !strings.Contains(problems, "-----END is missing") {
 		t.Errorf("with half a key: %s", problems)

@@ -26,7 +26,16 @@ func readFile(t *testing.T, text string) func() config.Config {
 	}
 }
 
-func writeFile(t *testing.T, path, text string) {
+func parse(t testing.TB, text string) *config.Config {
+	t.Helper()
+	c, err := config.Parse("f", []byte(text))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &c
+}
+
+func writeFile(t testing.TB, path, text string) {
 	t.Helper()
 	err := os.WriteFile(path, []byte(text), 0o600)
 	if err != nil {

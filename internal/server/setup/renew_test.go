@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -47,9 +46,7 @@ func TestWatchRetriesUntilInForce(t *testing.T) {
 		{"a", "", 6, false, true},
 		{"a", "", 7, false, false}, // the previous files have returned
 	} {
-		if err := os.WriteFile(path, []byte(step.content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		writeFile(t, path, step.content)
 		outcome = nil
 		if step.failure != "" {
 			outcome = errors.New(step.failure)

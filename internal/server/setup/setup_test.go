@@ -162,9 +162,7 @@ func TestAdminErrors(t *testing.T) {
 	if err := os.WriteFile(token, []byte("0123456789abcdef"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(dir+"/file", nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	writeFile(t, dir+"/file", "")
 	for name, row := range map[string]struct {
 		admin control.Config
 		want  error

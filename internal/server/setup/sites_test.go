@@ -19,11 +19,7 @@ func sitesFile(t *testing.T, addrs, settings string) *config.Config {
 	for i, a := range strings.Fields(addrs) {
 		settings += fmt.Sprintf("\nSpread_Segment unicast:4803 { d%d %s }\n", i, a)
 	}
-	c, err := config.Parse("f", []byte(settings))
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &c
+	return parse(t, settings)
 }
 
 // Windows follow the distance whatever the addresses are, and the windows and timers of a file win.
