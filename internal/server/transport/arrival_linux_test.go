@@ -12,11 +12,7 @@ import (
 
 // Each datagram has the time of its arrival, also in a run.
 func TestArrivalTimes(t *testing.T) {
-	b, err := OpenBatch(Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = b.Close() })
+	b := openBatch(t, bindTo("127.0.0.1:0"))
 	send := packet.Send{To: []netip.AddrPort{b.LocalAddr()}, Bytes: make([]byte, 100)}
 	began := time.Now()
 	b.Send([]packet.Send{send, send, send})

@@ -154,15 +154,8 @@ func TestBatchDoesNotAllocate(t *testing.T) {
 
 // TestCountDrops: datagrams that the system drops for lack of buffer space are counted.
 func TestCountDrops(t *testing.T) {
-	open := func() *Batch {
-		b, err := OpenBatch(Config{Bind: netip.MustParseAddrPort("127.0.0.1:0"), BufferBytes: 4096})
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { b.Close() })
-		return b
-	}
-	a, b := open(), open()
+	cfg := Config{Bind: netip.MustParseAddrPort("127.0.0.1:0"), BufferBytes: 4096}
+	a, b := openBatch(t, cfg), openBatch(t, cfg)
 	if b.CountDrops(); b.Stats().DropsReceive.Load() != 0 {
 		t.Fatal("drops before anything came")
 	}

@@ -78,6 +78,15 @@ func numbered(to []netip.AddrPort, sizes ...int) (out []packet.Send) {
 	return out
 }
 
+// wantNumbered fails the test unless the datagrams are those of numbered, whole and in order.
+func wantNumbered(t *testing.T, what string, got [][]byte, sends []packet.Send) {
+	t.Helper()
+	isEqual := slices.EqualFunc(got, sends, func(p []byte, s packet.Send) bool { return bytes.Equal(p, s.Bytes) })
+	if !isEqual {
+		t.Errorf("%s: of %d datagrams, these numbers and lengths arrived: %v", what, len(sends), lengths(got))
+	}
+}
+
 func TestRuns(t *testing.T) {
 	const full = packet.MaxDatagram
 	for _, r := range []struct {
@@ -96,17 +105,9 @@ func TestRuns(t *testing.T) {
 		{"more than is staged", slices.Repeat([]int{10}, 2*iovsOut), 2 * iovsOut / segmentsPerRun, 0},
 	} {
 		a, b := openSegment(t, "127.0.0.1:0"), openSegment(t, "127.0.0.1:0")
-		a.Send(numbered([]netip.AddrPort{b.LocalAddr()}, r.sizes...))
-		got := all(t, b)
-		if len(got) != len(r.sizes) {
-			t.Errorf("%s: %d datagrams arrived, want %d", r.name, len(got), len(r.sizes))
-			continue
-		}
-		for i, p := range got {
-			if len(p) != r.sizes[i] || p[0] != byte(i) {
-				t.Errorf("%s: datagram %d is number %d with %d bytes, want %d", r.name, i, p[0], len(p), r.sizes[i])
-			}
-		}
+		sends := numbered([]netip.AddrPort{b.LocalAddr()}, r.sizes...)
+		a.Send(sends)
+		wantNumbered(t, r.name, all(t, b), sends)
 		s := a.Stats()
 		inRuns := uint64(len(r.sizes) - r.alone)
 		if s.RunsOut.Load() != uint64(r.runs) || s.RunDatagramsOut.Load() != inRuns || s.DatagramsOut.Load() != uint64(len(r.sizes)) || s.RunsRefused.Load() != 0 {
@@ -169,15 +170,7 @@ func TestRefusedRun(t *testing.T) {
 		t.Helper()
 		a.Send(sends)
 		for _, r := range []*Batch{b, c} {
-			got := all(t, r)
-			if len(got) != len(sends) {
-				t.Fatalf("%s: %d datagrams arrived, want %d", when, len(got), len(sends))
-			}
-			for i, p := range got {
-				if p[0] != byte(i) || len(p) != len(sends[i].Bytes) {
-					t.Errorf("%s: datagram %d is number %d of %d bytes", when, i, p[0], len(p))
-				}
-			}
+			wantNumbered(t, when, all(t, r), sends)
 		}
 	}
 	s := a.Stats()
@@ -258,9 +251,7 @@ func TestCallsForbidden(t *testing.T) {
 				}
 				sends := numbered([]netip.AddrPort{e[1].LocalAddr()}, 500, 500, 500, 400, 500)
 				e[0].Send(sends)
-				if got := all(t, e[1]); len(got) != len(sends) {
-					t.Errorf("%v: %d datagrams, want %d", errno, len(got), len(sends))
-				}
+				wantNumbered(t, errno.Error(), all(t, e[1]), sends)
 			}
 		}()
 		<-done
@@ -274,9 +265,7 @@ func TestCallsForManyGoAway(t *testing.T) {
 		a.many, b.many = false, false
 		sends := numbered([]netip.AddrPort{b.LocalAddr()}, 500, 500, 500, 400, 500)
 		a.Send(sends)
-		if got := all(t, b); len(got) != len(sends) {
-			t.Errorf("%v: %d datagrams, want %d", path, len(got), len(sends))
-		}
+		wantNumbered(t, path.String(), all(t, b), sends)
 	}
 }
 
@@ -349,24 +338,12 @@ func TestSmallRoute(t *testing.T) {
 	inNamespaces(t, func(enter func() string, _ func(string), ip func(string)) {
 		enter()
 		ip("link set lo mtu 1400\nlink set lo up\n")
-		a, err := OpenBatch(on(PathSegment, "127.0.0.1:0"))
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer a.Close()
-		b, err := OpenBatch(on(PathSegment, "127.0.0.1:0"))
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer b.Close()
+		a := openBatch(t, on(PathSegment, "127.0.0.1:0"))
+		b := openBatch(t, on(PathSegment, "127.0.0.1:0"))
 		sends := numbered([]netip.AddrPort{b.LocalAddr()}, 1472, 1472, 1472, 1000, 1000, 1000)
 		for range 2 {
 			a.Send(sends)
-			if got := all(t, b); len(got) != len(sends) {
-				t.Errorf("%d datagrams, want %d", len(got), len(sends))
-			}
+			wantNumbered(t, "fragments", all(t, b), sends)
 		}
 		s := a.Stats()
 		if s.RunsRefused.Load() != 1 || s.RunsOut.Load() != 2 {
@@ -380,12 +357,7 @@ func TestProbeWithoutNetwork(t *testing.T) {
 	openSegment(t, "127.0.0.1:0") // or skip
 	inNamespaces(t, func(enter func() string, _ func(string), ip func(string)) {
 		enter()
-		b, err := OpenBatch(Config{Bind: netip.MustParseAddrPort("0.0.0.0:0")})
-		if err != nil {
-			t.Error(err)
-			return
-		}
-		defer b.Close()
+		b := openBatch(t, Config{Bind: netip.MustParseAddrPort("0.0.0.0:0")})
 		if p := b.Stats().Path(); p != PathSegment {
 			t.Errorf("path %v", p)
 		}
@@ -471,15 +443,7 @@ func TestMulticastThroughBridge(t *testing.T) {
 					for end := testwait.Deadline(); len(got) < len(sends) && time.Now().Before(end); {
 						got = append(got, all(t, e)...) // the bridge may take a moment
 					}
-					if len(got) != len(sends) {
-						t.Errorf("%v to %v: %d datagrams, want %d", from, to, len(got), len(sends))
-						continue
-					}
-					for i, p := range got {
-						if p[0] != byte(i) || len(p) != len(sends[i].Bytes) {
-							t.Errorf("%v to %v: datagram %d is number %d of %d bytes", from, to, i, p[0], len(p))
-						}
-					}
+					wantNumbered(t, fmt.Sprint(from, " to ", to), got, sends)
 					if n := e.Stats().RunsIn.Load(); from == PathSegment && to == PathSegment && n != 2 {
 						t.Errorf("%d runs received, want 2", n)
 					}

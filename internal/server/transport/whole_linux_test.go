@@ -186,17 +186,7 @@ func TestWholeOnSmallInterface(t *testing.T) {
 			}
 			for _, path := range paths() {
 				what := fmt.Sprintf("%v, %s to %s (mapped: %v)", path, r.from, r.to, r.mapped)
-				var ends []*Batch
-				for _, addr := range []string{r.from, r.to} {
-					e, err := OpenBatch(on(path, addr))
-					if err != nil {
-						t.Error(err)
-						return
-					}
-					defer e.Close()
-					ends = append(ends, e)
-				}
-				a, b := ends[0], ends[1]
+				a, b := openBatch(t, on(path, r.from)), openBatch(t, on(path, r.to))
 				before := cuttings(t, a)
 				if noDiscovery && before[0] != unix.IP_PMTUDISC_DONT {
 					t.Errorf("the usual setting is %d, want %d", before[0], unix.IP_PMTUDISC_DONT)
@@ -245,13 +235,7 @@ link set p1 up
 		}
 		for i, h := range hosts {
 			back(h)
-			e, err := OpenBatch(Config{Bind: netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 99, byte(i), 1}), 4803)})
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			defer e.Close()
-			ends = append(ends, e)
+			ends = append(ends, openBatch(t, bindTo(fmt.Sprintf("10.99.%d.1:4803", i))))
 		}
 		back(router)
 		a, b := ends[0], ends[1]
