@@ -45,9 +45,7 @@ func FuzzOpen(f *testing.F) {
 		if l.next < 1 || l.next > 1<<62 {
 			return // no log counts so far
 		}
-		if err := l.Write(c); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Write(c))
 		if _, mem, err = Open(d, 7); err != nil || mem.Health != replica.Sound || !stateOf(mem).equal(s) {
 			t.Fatalf("got %v, %v; want %v", stateOf(mem), err, s)
 		}

@@ -21,10 +21,7 @@ func TestCopyOfKilledLog(t *testing.T) {
 	}
 	l.Close()
 	segment := l.segments[0].name()
-	err = os.Truncate(dir.path(segment), pageBytes)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.Truncate(dir.path(segment), pageBytes))
 	want := func(dir Folder, health replica.Health, what string) {
 		t.Helper()
 		_, mem, err := Open(dir, 7)
@@ -38,10 +35,7 @@ func TestCopyOfKilledLog(t *testing.T) {
 	}
 	want(dir, replica.Sound, "the same files")
 	backup := Folder(filepath.Join(t.TempDir(), "copy"))
-	err = os.CopyFS(string(backup), os.DirFS(string(dir)))
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, os.CopyFS(string(backup), os.DirFS(string(dir))))
 	want(backup, replica.Doubtful, "a copy")
 	want(dir, replica.Sound, "the same files after a second start")
 
@@ -49,10 +43,7 @@ func TestCopyOfKilledLog(t *testing.T) {
 	names, _ := backup.Names()
 	for _, name := range names {
 		b, _ := backup.Read(name)
-		err = os.WriteFile(dir.path(name), b, 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, os.WriteFile(dir.path(name), b, 0o600))
 	}
 	want(dir, replica.Doubtful, "a copy that was restored into the same inodes")
 }

@@ -5,7 +5,6 @@ package wal
 import (
 	"bytes"
 	"errors"
-	"io"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -77,11 +76,7 @@ func newVictim(t *testing.T, filler bool, first int) *victim {
 // start opens the log in another process, which writes an entry.
 func (v *victim) start(dir Dir, entryBytes int) {
 	v.dir.restart(false)
-	var err error
-	v.log, _, err = Open(dir, 7)
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	v.log, _ = reopen(v.t, dir)
 	v.write(entryBytes)
 }
 
@@ -97,10 +92,7 @@ func (v *victim) with(entryBytes ...int) *state {
 
 func (v *victim) write(entryBytes int) {
 	next := v.with(entryBytes)
-	err := v.log.Write(next.since(len(v.state.log)))
-	if err != nil {
-		v.t.Fatal(err)
-	}
+	must(v.t, v.log.Write(next.since(len(v.state.log))))
 	v.state = *next
 	v.segment = v.log.segments[len(v.log.segments)-1].name()
 	v.before, _ = v.dir.Read(v.segment)
@@ -207,10 +199,7 @@ func TestMoreThanKill(t *testing.T) {
 		},
 		"a record that is cut at a page, which a check has found": func(v *victim) {
 			tearLast(v)
-			err := v.log.Check(func(name string) (io.ReadCloser, error) {
-				b, err := v.dir.Read(name)
-				return io.NopCloser(bytes.NewReader(b)), err
-			})
+			err := v.log.Check(v.dir.open)
 			if !errors.Is(err, ErrDamaged) {
 				t.Errorf("the check returns %v", err)
 			}

@@ -28,9 +28,7 @@ func written(t testing.TB) (Folder, *state) {
 	for i := range 11 {
 		s.log = append(s.log, fmt.Sprintf("\x00entry %d", i))
 		s.committed = update.Position(i)
-		if err := l.Write(s.since(i)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Write(s.since(i)))
 	}
 	return dir, s
 }
@@ -39,9 +37,7 @@ func written(t testing.TB) (Folder, *state) {
 func names(t testing.TB, dir Folder) []string {
 	t.Helper()
 	names, err := dir.Names()
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	slices.Sort(names)
 	return slices.DeleteFunc(names, func(s string) bool {
 		return s == boundsFile || s == bootFile || s == segmentsFile || strings.HasPrefix(s, "lineage-")
@@ -76,11 +72,9 @@ func TestDamage(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			dir, s := written(t)
 			c.harm(t, dir)
-			l, mem, err := Open(dir, 7)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err = l.Damage(); c.want != "" {
+			l, mem := reopen(t, dir)
+			err := l.Damage()
+			if c.want != "" {
 				if mem.Health != replica.Damaged || !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), c.want) {
 					t.Fatalf("got %v, want %s", err, c.want)
 				}
@@ -94,9 +88,7 @@ func TestDamage(t *testing.T) {
 				t.Fatalf("got %v, want %v", got, s)
 			}
 			s.log = append(s.log, "\x00another")
-			if err := l.Write(s.since(10)); err != nil {
-				t.Fatal(err)
-			}
+			must(t, l.Write(s.since(10)))
 			l.Close()
 			if _, mem, err := Open(dir, 7); err != nil || !stateOf(mem).equal(s) {
 				t.Fatalf("got %v, %v; want %v", stateOf(mem), err, s)
@@ -108,15 +100,10 @@ func TestDamage(t *testing.T) {
 // TestRepeated: damage in a record does not matter if a later one has the same entries. A log begins with such records.
 func TestRepeated(t *testing.T) {
 	dir := Folder(t.TempDir())
-	l, _, err := Open(dir, 7)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, _ := reopen(t, dir)
 	s := &state{epoch: 5, committed: 2, log: []string{"a", "b", "c"}}
 	for range 2 {
-		if err := l.Write(s.since(0)); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Write(s.since(0)))
 	}
 	l.Close()
 	for _, at := range []int{60, 100, headerBytes + recordHeaderBytes + 2} {
@@ -131,17 +118,10 @@ func TestRepeated(t *testing.T) {
 // TestSnapshot: the log begins with a snapshot, and older files are removed. A damaged one is noticed.
 func TestSnapshot(t *testing.T) {
 	dir, s := written(t)
-	l, _, err := Open(dir, 7)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := l.Snapshot(s.epoch, s.snapshot(9)); err != nil {
-		t.Fatal(err)
-	}
+	l, _ := reopen(t, dir)
+	must(t, l.Snapshot(s.epoch, s.snapshot(9)))
 	l.Compact(s.epoch, 9)
-	if err := l.Write(s.since(11)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Write(s.since(11)))
 	l.Close()
 	want := []string{"log-000000000000000a", "log-000000000000000b", "snapshot-0000000000000005-0000000000000009"}
 	if got := names(t, dir); !slices.Equal(got, want) {
@@ -166,20 +146,14 @@ func TestSnapshot(t *testing.T) {
 // A start reads a large snapshot in pieces, so that each can be freed. Damage in a later piece is noticed.
 func TestSnapshotInPieces(t *testing.T) {
 	dir, s := written(t)
-	l, _, err := Open(dir, 7)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, _ := reopen(t, dir)
 	large := s.snapshot(9)
 	large.State = append(large.State, bytes.Repeat([]byte("state"), partBytes/2))
 	large.Length += len(large.State[len(large.State)-1])
-	err = l.Snapshot(s.epoch, large)
+	must(t, l.Snapshot(s.epoch, large))
 	l.Compact(s.epoch, 9)
-	err = errors.Join(err, l.Write(s.since(11)))
+	must(t, l.Write(s.since(11)))
 	l.Close()
-	if err != nil {
-		t.Fatal(err)
-	}
 	l, durable, err := Open(dir, 7)
 	if err != nil || l.Damage() != nil {
 		t.Fatal(err, l.Damage())
@@ -200,25 +174,16 @@ func TestSnapshotInPieces(t *testing.T) {
 // stay.
 func TestLateSnapshot(t *testing.T) {
 	dir, old := written(t)
-	l, _, err := Open(dir, 7)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, _ := reopen(t, dir)
 	defer l.Close()
-	if err := l.Snapshot(old.epoch, old.snapshot(9)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Snapshot(old.epoch, old.snapshot(9)))
 	s := &state{epoch: 6, committed: 5, log: old.log[:6]}
 	c := s.since(4)
 	c.Snapshot = s.snapshot(4)
-	if err := l.Write(c); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Write(c))
 	l.Compact(old.epoch, 9)
 	s.log = old.log[:7]
-	if err := l.Write(s.since(6)); err != nil {
-		t.Fatal(err)
-	}
+	must(t, l.Write(s.since(6)))
 	if _, mem, err := Open(dir, 7); err != nil || !stateOf(mem).equal(s) {
 		t.Errorf("got %v, %v; want %v", stateOf(mem), err, s)
 	}
@@ -243,10 +208,7 @@ func (fullFile) Write([]byte) (int, error) { return 0, errFull }
 func TestSnapshotOnFullDisk(t *testing.T) {
 	dir, s := written(t)
 	before := names(t, dir)
-	l, _, err := Open(full{dir}, 7)
-	if err != nil {
-		t.Fatal(err)
-	}
+	l, _ := reopen(t, full{dir})
 	if err := l.Snapshot(s.epoch, s.snapshot(9)); !errors.Is(err, errFull) {
 		t.Fatal(err)
 	}
@@ -276,10 +238,6 @@ func edit(t *testing.T, dir Folder, file int, f func([]byte) []byte) {
 	t.Helper()
 	path := dir.path(names(t, dir)[file])
 	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, f(b), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
+	must(t, os.WriteFile(path, f(b), 0o600))
 }

@@ -17,14 +17,10 @@ import (
 func TestUpdatesAfterDamage(t *testing.T) {
 	dir := t.TempDir()
 	l, _, err := Open(Folder(dir), 1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	for i, encoded := range []string{"first", "second", "third", "fourth"} {
 		entries := slices.Values([][]byte{[]byte("\x00" + encoded)})
-		if err := l.Write(&replica.Change{Epoch: 2, From: update.Position(i), Entries: entries}); err != nil {
-			t.Fatal(err)
-		}
+		must(t, l.Write(&replica.Change{Epoch: 2, From: update.Position(i), Entries: entries}))
 	}
 	l.Close()
 	path := filepath.Join(dir, segment{first: 1}.name())
@@ -32,9 +28,7 @@ func TestUpdatesAfterDamage(t *testing.T) {
 	if err == nil {
 		err = os.WriteFile(path, bytes.Replace(b, []byte("second"), []byte("SECOND"), 1), 0o600)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	list, err := ReadDropped(Folder(dir))
 	if err != nil || len(list) != 2 || string(list[0].Bytes) != "third" || list[1].Position != 3 {
 		t.Errorf("got %+v, %v; want the third and the fourth update", list, err)
