@@ -160,7 +160,8 @@ func inDir(t *testing.T) (here, etc string) {
 
 func write(t *testing.T, path, text string) {
 	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+	err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(text), 0o600))
+	if err != nil {
 		t.Fatal(err)
 	}
 }
@@ -292,11 +293,8 @@ func TestReadLoadsAccess(t *testing.T) {
 // TestAuthFlags: flags replace the lists of the file.
 func TestAuthFlags(t *testing.T) {
 	file := mustParse(t, "Spread_Segment unicast { a 10.0.0.1 }\nAllowedAuthMethods = NULL\n")
-	c, err := Assemble(&file, flags(t, "--allowed-auth", "IP,NULL", "--required-auth", "IP", "--access-ip", "x", "--access-policy", "DENY",
-		"--unix-mode", "0660", "--unix-group", "wheel"), env(nil), hostAlpha)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := mustAssemble(t, &file, "--allowed-auth", "IP,NULL", "--required-auth", "IP", "--access-ip", "x",
+		"--access-policy", "DENY", "--unix-mode", "0660", "--unix-group", "wheel")
 	if got := c.Auth; strings.Join(got.Allowed, " ") != "IP NULL" || strings.Join(got.Required, " ") != "IP" || got.NetworksFile != "x" || got.Policy != "DENY" {
 		t.Errorf("%+v", got)
 	}

@@ -3,7 +3,6 @@
 package config
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -65,19 +64,15 @@ func TestRereader(t *testing.T) {
 	old := SearchPath
 	SearchPath = []string{"spread.conf"}
 	t.Cleanup(func() { SearchPath = old })
-	none := func(string) (string, bool) { return "", false }
+	none := env(nil)
 	name := func() (string, error) { return "a", nil }
-	write := func(text string) {
-		if err := os.WriteFile(filepath.Join(dir, "spread.conf"), []byte(text), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
+	path := filepath.Join(dir, "spread.conf")
 	alone, err := Read("", nil, none, name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	again := alone.Rereader(nil, none, name)
-	write("Spread_Segment unicast { a 10.0.0.1 }\nWindow = 50\n")
+	write(t, path, "Spread_Segment unicast { a 10.0.0.1 }\nWindow = 50\n")
 	if c, err := again(); err != nil || c.Source != "" || c.Ring.Global != 0 {
 		t.Errorf("without a file: %q, window %d, %v", c.Source, c.Ring.Global, err)
 	}
@@ -86,13 +81,13 @@ func TestRereader(t *testing.T) {
 		t.Fatal(c.Source, err)
 	}
 	again = c.Rereader(nil, none, name)
-	write("Spread_Segment unicast { a 10.0.0.1 }\nWindow = 60\n")
+	write(t, path, "Spread_Segment unicast { a 10.0.0.1 }\nWindow = 60\n")
 	t.Chdir(t.TempDir())
 	if c, err := again(); err != nil || c.Ring.Global != 60 {
 		t.Errorf("elsewhere: window %d, %v", c.Ring.Global, err)
 	}
-	write("Window = ")
-	if _, err := again(); err == nil || !strings.Contains(err.Error(), filepath.Join(dir, "spread.conf")+":1") {
+	write(t, path, "Window = ")
+	if _, err := again(); err == nil || !strings.Contains(err.Error(), path+":1") {
 		t.Errorf("a bad file: %v", err)
 	}
 	if _, err := (&Config{Source: stdinName}).Rereader(nil, none, name)(); err == nil || !strings.Contains(err.Error(), "standard input") {
@@ -102,14 +97,8 @@ func TestRereader(t *testing.T) {
 
 func TestOverriddenChanges(t *testing.T) {
 	read := func(line string) *Config {
-		file, err := Parse("f", []byte("Spread_Segment unicast { alpha 10.0.0.1 }\n"+line+"\n"))
-		if err == nil {
-			file, err = Assemble(&file, flags(t, "--data-limit=8MiB"), env(nil), hostAlpha)
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		return &file
+		file := mustParse(t, "Spread_Segment unicast { alpha 10.0.0.1 }\n"+line+"\n")
+		return new(mustAssemble(t, &file, "--data-limit=8MiB"))
 	}
 	const changed = "DataLimit has changed in the file, but --data-limit overrides it"
 	for _, c := range []struct{ before, after, want string }{

@@ -36,13 +36,8 @@ func TestKeyFile(t *testing.T) {
 		{"\x00", 0, `the file is not text`},
 	} {
 		os.Remove("key")
-		if err := os.WriteFile("key", []byte(row.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		c, err := Parse("test.conf", []byte("Spread_Segment unicast { a 10.0.0.1 }\nClusterKeyFile = key\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		write(t, "key", row.text)
+		c := mustParse(t, "Spread_Segment unicast { a 10.0.0.1 }\nClusterKeyFile = key\n")
 		keys, err := LoadKeys(&c)
 		switch {
 		case row.want == "" && (err != nil || len(keys.IDs()) != row.keys):
@@ -59,9 +54,7 @@ func TestKeyFile(t *testing.T) {
 func TestKeyFileRefused(t *testing.T) {
 	dir := t.TempDir()
 	open := filepath.Join(dir, "open")
-	if err := os.WriteFile(open, []byte(strings.Repeat("01", 31)+"02"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	write(t, open, strings.Repeat("01", 31)+"02")
 	if err := os.Chmod(open, 0o660); err != nil {
 		t.Fatal(err)
 	}
@@ -73,10 +66,7 @@ func TestKeyFileRefused(t *testing.T) {
 		if runtime.GOOS == "windows" && path != dir {
 			continue // other words, and no modes
 		}
-		c, err := Parse("test.conf", []byte("Spread_Segment unicast { a 10.0.0.1 }\nClusterKeyFile = \""+path+"\"\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustParse(t, "Spread_Segment unicast { a 10.0.0.1 }\nClusterKeyFile = \""+path+"\"\n")
 		keys, err := LoadKeys(&c)
 		problems, ok := errors.AsType[Problems](err)
 		if keys != nil || !ok || len(problems) != 1 {
@@ -93,14 +83,9 @@ func TestKeyFileRefused(t *testing.T) {
 // What sealing needs is taken off the packets, of which enough must be left.
 func TestKeyFileNeedsRoom(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(path, []byte(strings.Repeat("01", 31)+"02"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	write(t, path, strings.Repeat("01", 31)+"02")
 	for n, want := range map[string]string{"555": "test.conf:2: error: PacketBytes = 555 is too small: encryption needs 44 bytes", "556": "", "65507": ""} {
-		c, err := Parse("test.conf", []byte("Spread_Segment unicast { a 10.0.0.1 }\nPacketBytes = "+n+"\nClusterKeyFile = \""+path+"\"\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustParse(t, "Spread_Segment unicast { a 10.0.0.1 }\nPacketBytes = "+n+"\nClusterKeyFile = \""+path+"\"\n")
 		if _, err := LoadKeys(&c); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", n, err, want)
 		}
@@ -112,18 +97,14 @@ func TestKeysThatChange(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name, text string) string {
 		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		write(t, path, text)
 		return "ClusterKeyFile = \"" + path + "\"\n"
 	}
 	key := strings.Repeat("01", 31) + "02\n"
 	one, same, both := at("one", key), at("same", key), at("both", strings.Repeat("01", 31)+"03\n"+key)
 	read := func(line string) *Config {
-		c, err := Parse("test.conf", []byte("Spread_Segment unicast { a 10.0.0.1 }\n"+line))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustParse(t, "Spread_Segment unicast { a 10.0.0.1 }\n"+line)
+		var err error
 		if c.Keys, err = LoadKeys(&c); err != nil {
 			t.Fatal(err)
 		}
@@ -193,10 +174,7 @@ func TestUnsealed(t *testing.T) {
 		}
 	}
 	for args, want := range map[string]bool{"": false, "--peer=b=10.0.0.2": true, "--bind=127.0.0.1 --peer=b=127.0.0.2": false} {
-		c, err := Assemble(nil, flags(t, strings.Fields(args)...), env(nil), hostAlpha)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustAssemble(t, nil, strings.Fields(args)...)
 		if _, ok := c.Unsealed(); ok != want {
 			t.Errorf("%q: %v", args, ok)
 		}

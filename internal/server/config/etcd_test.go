@@ -58,10 +58,7 @@ func TestEtcdWarnings(t *testing.T) {
 		{"EtcdListen = :2379\nEtcdAdvertise = a:2379", "", "EtcdAdvertise gives all daemons"},
 		{"EtcdListen = :2379\nEtcdAdvertise = a:2379", "--etcd-advertise=b:2379", ""},
 	} {
-		file, err := Parse("f", []byte(daemons+c.settings+"\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		file := mustParse(t, daemons+c.settings+"\n")
 		all, err := Assemble(&file, flags(t, strings.Fields(c.flag)...), env(nil), hostAlpha)
 		got := fmt.Sprint(all.Warnings)
 		if err != nil || strings.Contains(got, "Etcd") != (c.want != "") || !strings.Contains(got, c.want) {

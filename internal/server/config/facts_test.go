@@ -38,12 +38,8 @@ func sent(t *testing.T, f Facts) Facts {
 // The others list a daemon by the address of its proxy, not by the one that it binds.
 func TestFactsBehindProxies(t *testing.T) {
 	facts := func(name, ip string) Facts {
-		given := flags(t, "--name="+name, "--transport=tcp", "--peer=a=10.0.0.1:7000,b=10.0.0.2:7000",
+		c := mustAssemble(t, nil, "--name="+name, "--transport=tcp", "--peer=a=10.0.0.1:7000,b=10.0.0.2:7000",
 			"--bind="+ip+":4803", "--advertise="+ip+":7000")
-		c, err := Assemble(nil, given, env(nil), hostAlpha)
-		if err != nil {
-			t.Fatal(err)
-		}
 		return FactsOf(&c, time.Second)
 	}
 	if diff := Diff(facts("a", "10.0.0.1"), sent(t, facts("b", "10.0.0.2")), ab); len(diff) > 0 {

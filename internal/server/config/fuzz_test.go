@@ -4,6 +4,7 @@ package config
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,7 @@ func FuzzParse(f *testing.F) {
 				t.Errorf("problem is not one line: %q", p)
 			}
 		}
-		_ = NewReport(&c, err).WriteText(discard{}, TextOptions{Origin: true, All: true})
+		_ = NewReport(&c, err).WriteText(io.Discard, TextOptions{Origin: true, All: true})
 		if err != nil {
 			return
 		}
@@ -71,7 +72,3 @@ func FuzzParse(f *testing.F) {
 		}
 	})
 }
-
-type discard struct{}
-
-func (discard) Write(b []byte) (int, error) { return len(b), nil }

@@ -39,6 +39,16 @@ func flags(t *testing.T, args ...string) *Values {
 	return v
 }
 
+// mustAssemble adds a command line without errors to a file, which may be nil.
+func mustAssemble(t *testing.T, file *Config, args ...string) Config {
+	t.Helper()
+	c, err := Assemble(file, flags(t, args...), env(nil), hostAlpha)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
 func TestPrecedence(t *testing.T) {
 	const with = "Spread_Segment unicast { a 10.0.0.1 }\nTokenTimeout = 2000\n"
 	const without = "Spread_Segment unicast { a 10.0.0.1 }\n"
@@ -288,9 +298,7 @@ func TestRead(t *testing.T) {
 		t.Error("a missing file that the environment names was ignored")
 	}
 	name := filepath.Join(dir, "other.conf")
-	if err := os.WriteFile(name, []byte("Spread_Segment unicast { a 10.0.0.1 }\nWindw = 1\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	write(t, name, "Spread_Segment unicast { a 10.0.0.1 }\nWindw = 1\n")
 	_, err = Read("", flags(t, "--token-timeout=x", "--window=5"), env(map[string]string{"EVENSONG_CONFIG": name, "EVENSONG_LOG_LEVEL": "x"}), hostAlpha)
 	problems, _ := errors.AsType[Problems](err)
 	if len(problems) != 3 || problems[0].Line != 2 {
@@ -303,9 +311,7 @@ func TestRead(t *testing.T) {
 	}
 	// Why a file was read.
 	for _, path := range []string{name, "spread.conf"} {
-		if err := os.WriteFile(path, []byte("Spread_Segment unicast { a 10.0.0.1 }\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		write(t, path, "Spread_Segment unicast { a 10.0.0.1 }\n")
 	}
 	for _, r := range []struct{ flag, env, source, chosen string }{
 		{name, "gone.conf", name, "set with -c"},

@@ -453,29 +453,21 @@ func TestLoad(t *testing.T) {
 	if _, err := Load(""); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("nothing there: %v", err)
 	}
-	write := func(name, content string) {
-		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(name, []byte(content), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	write("etc/spread.conf", "Spread_Segment unicast { a 10.0.0.1 }")
+	write(t, "etc/spread.conf", "Spread_Segment unicast { a 10.0.0.1 }")
 	if c, err := Load(""); err != nil || c.Source != SearchPath[1] {
 		t.Errorf("search: %q, %v", c.Source, err)
 	}
 	if _, err := Load("mistyped.conf"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a named file that is missing must not be replaced by another: %v", err)
 	}
-	none := func(string) (string, bool) { return "", false }
-	write("other/spread.conf", "")
+	write(t, "other/spread.conf", "")
 	SearchPath = append(SearchPath, "other/spread.conf")
-	if c, err := Read("", nil, none, nil); err != nil || !strings.HasSuffix(c.Chosen, "; ignored: other/spread.conf") {
+	c, err := Read("", nil, env(nil), nil)
+	if err != nil || !strings.HasSuffix(c.Chosen, "; ignored: other/spread.conf") {
 		t.Errorf("two files: chosen %q, %v", c.Chosen, err)
 	}
-	write("spread.conf", "Window = x")
-	_, err := Load("")
+	write(t, "spread.conf", "Window = x")
+	_, err = Load("")
 	if problems, ok := errors.AsType[Problems](err); !ok || problems.ExitCode() != 3 || problems[0].File != "spread.conf" {
 		t.Errorf("bad file: %v", err)
 	}
@@ -485,10 +477,7 @@ func TestLoad(t *testing.T) {
 // before the daemons do.
 func TestLoopbackBroadcast(t *testing.T) {
 	for addr, want := range map[string]bool{"127.0.0.255": true, "127.255.255.255": false, "unicast": false} {
-		c, err := Parse("f", []byte("Spread_Segment "+addr+" {\n a 127.0.0.1\n b 127.0.0.2\n}\n"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustParse(t, "Spread_Segment "+addr+" {\n a 127.0.0.1\n b 127.0.0.2\n}\n")
 		if got := strings.Contains(fmt.Sprint(c.Warnings), "is not a broadcast address on loopback"); got != want {
 			t.Errorf("%s: %v", addr, c.Warnings)
 		}

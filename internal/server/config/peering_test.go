@@ -42,10 +42,7 @@ func TestPeering(t *testing.T) {
 		{tcp + mutual("old", func(c *x509.Certificate) { c.NotAfter = time.Now() }), "other daemons refuse it", false},
 	} {
 		path := filepath.Join(dir, "evensong.conf")
-		err := os.WriteFile(path, []byte("Spread_Segment unicast {\na 192.0.2.1\nb 192.0.2.2\n}\n"+row.text), 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
+		write(t, path, "Spread_Segment unicast {\na 192.0.2.1\nb 192.0.2.2\n}\n"+row.text)
 		c, err := Read(path, nil, func(string) (string, bool) { return "", false }, os.Hostname)
 		got := ""
 		if err != nil || len(c.Warnings) > 0 {

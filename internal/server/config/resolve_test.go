@@ -39,10 +39,7 @@ func TestResolve(t *testing.T) {
   c gamma.example { CD gamma.example }
   d 10.0.0.4 }`)
 	table := hosts{"a": "fd00::1 10.0.0.1 10.0.0.8", "beta.example": "::ffff:10.0.0.9", "gamma.example": "fd00::3"}
-	r, err := Resolve(t.Context(), c, table)
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := mustResolve(t, c, table)
 	var got []string
 	for _, d := range r.Daemons {
 		got = append(got, d.Addr.String())
@@ -67,11 +64,8 @@ func TestResolve(t *testing.T) {
 
 func TestResolveProblems(t *testing.T) {
 	c := mustParse(t, "Spread_Segment unicast {\n a\n b\n c = gone.example\n d = empty.example }\nSpread_Segment unicast { e 10.0.0.2 }")
-	resolved, err := Resolve(t.Context(), c, hosts{"a": "127.0.1.1", "b": "10.0.0.2", "empty.example": "0.0.0.0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	err = Problems(resolved.Warnings)
+	resolved := mustResolve(t, c, hosts{"a": "127.0.1.1", "b": "10.0.0.2", "empty.example": "0.0.0.0"})
+	err := Problems(resolved.Warnings)
 	for i, want := range []string{`4:2: warning: host "gone.example" of daemon "c": no such host`, `5:2: warning: host "empty.example" of daemon "d": no usable`, `2:2: notice: host "a" of daemon "a" resolves to 127.0.1.1, which other machines cannot reach`, "same address 10.0.0.2:4803"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("problem %d: no %q in\n%v", i, want, err)
@@ -100,18 +94,12 @@ func TestResolveLater(t *testing.T) {
 		t.Error("a name that is not known yet changes the ring")
 	}
 	all := hosts{"desk": "10.0.0.1", "till": "10.0.0.2", "far.example": "10.0.7.1"}
-	later, err := Resolve(t.Context(), mustParse(t, file), all)
-	if err != nil {
-		t.Fatal(err)
-	}
+	later := mustResolve(t, mustParse(t, file), all)
 	if diff := Diff(FactsOf(&c, 0), FactsOf(&later, 0), ab); diff != nil {
 		t.Errorf("the daemons call their files different: %q", diff)
 	}
 	// A reload while the resolver is silent changes nothing.
-	again, err := Resolve(t.Context(), mustParse(t, file), hosts{})
-	if err != nil {
-		t.Fatal(err)
-	}
+	again := mustResolve(t, mustParse(t, file), hosts{})
 	again.KeepAddresses(&later)
 	if changes := Changes(&later, &again, "desk"); len(changes) > 0 {
 		t.Errorf("changes %v", changes)
@@ -175,19 +163,9 @@ func TestResolveDecides(t *testing.T) {
 // Peers by name get all addresses of the name. The daemon also starts if there is none yet. Decisions about addresses
 // consider only addresses that mean one host.
 func TestResolvePeers(t *testing.T) {
-	resolve := func(table hosts, args ...string) (Config, error) {
-		t.Helper()
-		c, err := Assemble(nil, flags(t, args...), env(nil), hostAlpha)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return Resolve(t.Context(), c, table)
-	}
 	table := hosts{"all": "10.0.0.2 ::ffff:10.0.0.3 fd00::3 10.0.0.2", "one": "10.0.0.4", "far": "10.7.0.1", "me": "10.0.0.1", "local": "127.0.0.1 ::1", "loop": "127.0.1.1", "none": "0.0.0.0"}
-	c, err := resolve(table, "--name=a", "--peer=a=me,all,one:4900,c=far,gone,d=none")
-	if err != nil {
-		t.Fatal(err)
-	}
+	given := mustAssemble(t, nil, "--name=a", "--peer=a=me,all,one:4900,c=far,gone,d=none")
+	c := mustResolve(t, given, table)
 	var got []string
 	for i, d := range c.Daemons {
 		got = append(got, fmt.Sprintf("%s %v %v %v", c.label(i), c.ByName(i), d.Addr.Addr().IsValid(), d.Addrs))
@@ -212,7 +190,8 @@ func TestResolvePeers(t *testing.T) {
 			t.Errorf("daemon %s: facts with address %d", c.label(i), f.Addr)
 		}
 	}
-	if list := Changes(&c, new(mustResolve(t, resolve, hosts{"me": "10.0.0.1"}, "--name=a", "--peer=a=me,all,one:4900,c=far,gone,d=none")), "a"); len(list) > 0 && list[0].Key == "daemons" {
+	list := Changes(&c, new(mustResolve(t, given, hosts{"me": "10.0.0.1"})), "a")
+	if len(list) > 0 && list[0].Key == "daemons" {
 		t.Errorf("other addresses of names are changes: %v", list)
 	}
 	for _, x := range []struct {
@@ -227,7 +206,7 @@ func TestResolvePeers(t *testing.T) {
 		{[]string{"--bind=10.0.0.2", "--peer=b=loop"}, "cannot reach each other"},
 		{[]string{"--name=a", "--peer=a=nobody,b=one"}, ""}, // its own address is not known
 	} {
-		c, err := resolve(table, x.args...)
+		c, err := Resolve(t.Context(), mustAssemble(t, nil, x.args...), table)
 		warns := strings.Contains(fmt.Sprint(c.Warnings), "cannot reach each other")
 		if err != nil || warns != (x.warning != "") {
 			t.Errorf("%v: %v, warnings %v, want %q", x.args, err, c.Warnings, x.warning)
@@ -246,9 +225,9 @@ func TestResolvePeers(t *testing.T) {
 	}
 }
 
-func mustResolve(t *testing.T, resolve func(hosts, ...string) (Config, error), table hosts, args ...string) Config {
+func mustResolve(t *testing.T, c Config, table hosts) Config {
 	t.Helper()
-	c, err := resolve(table, args...)
+	c, err := Resolve(t.Context(), c, table)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -168,10 +168,7 @@ func TestLoadRules(t *testing.T) {
 		{"AccessRules { deny open method=PWORD }", "", "test.conf:2: deny open method=PWORD", "test.conf:2: warning: no client can pass the method PWORD"},
 	} {
 		file := mustParse(t, head+row.text)
-		c, err := Assemble(&file, flags(t, strings.Fields(row.flags)...), env(nil), hostAlpha)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustAssemble(t, &file, strings.Fields(row.flags)...)
 		a, err := LoadAccess(&c)
 		var got []string
 		said := ""

@@ -154,10 +154,7 @@ func TestSavedKeyPairs(t *testing.T) {
 	c.TLS.KeyFile = filepath.Join(t.TempDir(), "key")
 	for name, cert := range testtext.Forms(string(pair.Cert)) {
 		for path, text := range map[string]string{c.TLS.CertFile: cert, c.TLS.KeyFile: keys[name]} {
-			err := os.WriteFile(path, []byte(text), 0o600)
-			if err != nil {
-				t.Fatal(err)
-			}
+			write(t, path, text)
 		}
 		_, ofDaemon := LoadTLS(c, time.Now())
 		_, ofOthers := LoadKeyPair(c.TLS.CertFile, c.TLS.KeyFile)

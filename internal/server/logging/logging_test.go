@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -50,7 +51,8 @@ func lines(l *Log, out *bytes.Buffer) string {
 			got = append(got, short)
 		}
 	}
-	return strings.Join(sorted(got), " ")
+	slices.Sort(got)
+	return strings.Join(got, " ")
 }
 
 // TestDurations: durations have their unit, also in JSON.
@@ -78,15 +80,6 @@ func TestNoSuchPlace(t *testing.T) {
 	if _, err := Open(config.Log{File: filepath.Join(t.TempDir(), "none", "log")}, "tower", io.Discard); err == nil || !strings.Contains(err.Error(), "(EventLogFile, --log-file)") {
 		t.Errorf("%v", err)
 	}
-}
-
-func sorted(l []string) []string {
-	for i := range l {
-		for k := i; k > 0 && l[k] < l[k-1]; k-- {
-			l[k], l[k-1] = l[k-1], l[k]
-		}
-	}
-	return l
 }
 
 func TestSelection(t *testing.T) {
