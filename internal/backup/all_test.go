@@ -92,6 +92,13 @@ func exportAll(t *testing.T, s Session) string {
 	return file.String()
 }
 
+// importText imports a file, and returns the summary.
+func importText(t *testing.T, to Target, file string, o ImportOptions) (string, error) {
+	var said strings.Builder
+	err := Import(t.Context(), to, strings.NewReader(file), o, &said)
+	return said.String(), err
+}
+
 // Programs change three spaces during the export. In each, a round changes the state machine, then the counter, and
 // then a key. So the three numbers of one moment follow each other.
 func TestAllUnderLoad(t *testing.T) {
@@ -134,10 +141,9 @@ func TestAllUnderLoad(t *testing.T) {
 
 	for _, file := range files {
 		d, s := newDaemon(t)
-		var said strings.Builder
-		err := Import(t.Context(), s, strings.NewReader(file), ImportOptions{}, &said)
-		if err != nil || strings.Count(said.String(), "2 entries and 1 state machine") != len(names) {
-			t.Fatalf("%v\n%s", err, &said)
+		said, err := importText(t, s, file, ImportOptions{})
+		if err != nil || strings.Count(said, "2 entries and 1 state machine") != len(names) {
+			t.Fatalf("%v\n%s", err, said)
 		}
 		for i, name := range names {
 			space := openSpace(t, d, name)
@@ -200,14 +206,9 @@ func TestMachineImport(t *testing.T) {
 	}
 	file, want := exportAll(t, s), readTally(t, o)
 	d, s = newDaemon(t)
-	restore := func(target Target, file string, o ImportOptions) (string, error) {
-		var said strings.Builder
-		err := Import(t.Context(), target, strings.NewReader(file), o, &said)
-		return said.String(), err
-	}
 
 	// No program opens half of a state machine, and no backup passes it off as a whole one.
-	_, err := restore(&failing{s, 4}, file, ImportOptions{Space: "main"})
+	_, err := importText(t, &failing{s, 4}, file, ImportOptions{Space: "main"})
 	if status(err) != cli.ExitUnknown {
 		t.Fatalf("an interrupted import: %v", err)
 	}
@@ -217,26 +218,28 @@ func TestMachineImport(t *testing.T) {
 	if _, err = ExportAll(t.Context(), s, ExportOptions{}, io.Discard); err == nil || !strings.Contains(err.Error(), "not finished") {
 		t.Errorf("a backup from the time of the import: %v", err)
 	}
-	must(restore(s, file, ImportOptions{}))(t)
+	must(importText(t, s, file, ImportOptions{}))(t)
 	o = must(openTally(t, openSpace(t, d, "main")))(t)
-	if said := must(restore(s, file, ImportOptions{}))(t); strings.Contains(said, "machine") || readTally(t, o) != want {
+	said := must(importText(t, s, file, ImportOptions{}))(t)
+	if strings.Contains(said, "machine") || readTally(t, o) != want {
 		t.Errorf("the state is %+v, want %+v. A further import says:\n%s", readTally(t, o), want, said)
 	}
 
 	// Only --replace takes back an operation, and the copies then stop.
 	must(o.Do(t.Context(), "later"))(t)
-	if _, err = restore(s, file, ImportOptions{}); status(err) != cli.ExitRefused || readTally(t, o).Pad != "later" {
+	_, err = importText(t, s, file, ImportOptions{})
+	if status(err) != cli.ExitRefused || readTally(t, o).Pad != "later" {
 		t.Errorf("an import over another state: %v", err)
 	}
 	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "n"}))(t)
 	must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoDelete, Space: "billing", Counter: "n"}))(t)
-	said := must(restore(s, file, ImportOptions{Keep: true}))(t)
+	said = must(importText(t, s, file, ImportOptions{Keep: true}))(t)
 	n := must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoGet, Counter: "n"}))(t)
 	if !strings.Contains(said, "kept 2 with another value: n, tally") || !strings.Contains(said, `1 entry into the space "billing"`) ||
 		string(n.Value) != "2" || readTally(t, o).Pad != "later" {
 		t.Errorf("with --keep, the counter is %s, and the import says:\n%s", n.Value, said)
 	}
-	must(restore(s, file, ImportOptions{Replace: true}))(t)
+	must(importText(t, s, file, ImportOptions{Replace: true}))(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	_, err = o.Do(ctx, "old copy")
@@ -252,11 +255,13 @@ func TestMachineImport(t *testing.T) {
 		{formatTwo, formatOne, "line 2"},
 	} {
 		edited := strings.Replace(file, c.old, c.edit, 1)
-		if _, err = restore(s, edited, ImportOptions{Edited: true}); err == nil || !strings.Contains(err.Error(), c.want) {
+		_, err = importText(t, s, edited, ImportOptions{Edited: true})
+		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want %q", c.edit, err, c.want)
 		}
 	}
-	if _, err = restore(s, file, ImportOptions{Space: "copy"}); err == nil || !strings.Contains(err.Error(), "no space") {
+	_, err = importText(t, s, file, ImportOptions{Space: "copy"})
+	if err == nil || !strings.Contains(err.Error(), "no space") {
 		t.Errorf("a space that the file lacks: %v", err)
 	}
 }

@@ -31,11 +31,7 @@ func startDaemon(t *testing.T, dir string) *setup.Daemon {
 }
 
 func open(t *testing.T, d *setup.Daemon) *kv.Session {
-	s, err := kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
+	return must(kv.Open(t.Context(), cli.Options{Address: d.ListenAddrs()[0].String(), Timeout: time.Minute}))(t)
 }
 
 // TestDirectory: the state directory of a daemon has the daemon's data, with and without snapshots. Reading changes
@@ -51,18 +47,12 @@ func TestDirectory(t *testing.T) {
 		s := open(t, d)
 		for i := range 3 + 15*round { // the second time more than the log keeps, in few entries
 			r := datajson.Request{Do: datajson.DoPut, Map: fmt.Sprint("m", round), Key: fmt.Sprint("k", i%2), Value: value}
-			if _, err := s.Ask(t.Context(), r); err != nil {
-				t.Fatal(err)
-			}
+			must(s.Ask(t.Context(), r))(t)
 		}
-		if _, err := s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "visits"}); err != nil {
-			t.Fatal(err)
-		}
+		must(s.Ask(t.Context(), datajson.Request{Do: datajson.DoAdd, Counter: "visits"}))(t)
 		entries := func(s Session) string {
 			var out strings.Builder
-			if _, err := Export(t.Context(), s, "main", ExportOptions{}, &out); err != nil {
-				t.Fatal(err)
-			}
+			must(Export(t.Context(), s, "main", ExportOptions{}, &out))(t)
 			lines := strings.SplitAfter(out.String(), "\n")
 			return strings.Join(lines[1:len(lines)-2], "")
 		}
@@ -77,10 +67,7 @@ func TestDirectory(t *testing.T) {
 		}
 		paths := []string{dir, filepath.Join(dir, "data"), dir}
 		for _, path := range paths[:3-2*round] { // much data takes long with the race detector
-			stored, err := OpenDirectory(path, false)
-			if err != nil {
-				t.Fatal(err)
-			}
+			stored := must(OpenDirectory(path, false))(t)
 			if got := entries(stored); got != want {
 				t.Errorf("round %d: %s has %d bytes, want %d", round, path, len(got), len(want))
 			}
@@ -95,9 +82,7 @@ func TestDamagedDirectory(t *testing.T) {
 	s := open(t, d)
 	for i := range 20 {
 		r := datajson.Request{Do: datajson.DoPut, Map: "m", Key: fmt.Sprint("k", i), Bytes: bytes.Repeat([]byte("x"), 1000)}
-		if _, err := s.Ask(t.Context(), r); err != nil {
-			t.Fatal(err)
-		}
+		must(s.Ask(t.Context(), r))(t)
 	}
 	s.Close()
 	if err := d.Close(); err != nil {
@@ -107,10 +92,7 @@ func TestDamagedDirectory(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
-	content, err := os.ReadFile(files[0])
-	if err != nil {
-		t.Fatal(err)
-	}
+	content := must(os.ReadFile(files[0]))(t)
 	copy(content[len(content)/2:], "damaged")
 	if err := os.WriteFile(files[0], content, 0o600); err != nil {
 		t.Fatal(err)
@@ -118,10 +100,7 @@ func TestDamagedDirectory(t *testing.T) {
 	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "add --stale") {
 		t.Errorf("%v", err)
 	}
-	stored, err := OpenDirectory(dir, true)
-	if err != nil {
-		t.Fatal(err)
-	}
+	stored := must(OpenDirectory(dir, true))(t)
 	var out bytes.Buffer
 	if x, err := Export(t.Context(), stored, "main", ExportOptions{Stale: true}, &out); err != nil || x.Entries < 5 || x.Entries > 15 {
 		t.Errorf("%+v, %v", x, err)
@@ -188,13 +167,8 @@ func TestWhileWritten(t *testing.T) {
 	var last int64
 	for range 5 {
 		var out bytes.Buffer
-		if _, err := Export(t.Context(), reader, "main", ExportOptions{}, &out); err != nil {
-			t.Fatal(err)
-		}
-		b, err := read(t, &out, false)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(Export(t.Context(), reader, "main", ExportOptions{}, &out))(t)
+		b := must(read(t, &out, false))(t)
 		count := func(name string) int64 {
 			for c := b.spaces[0].cursor(t.Context(), ""); c.next(); {
 				if c.Counter == name {

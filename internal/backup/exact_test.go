@@ -20,9 +20,7 @@ import (
 )
 
 func importExact(t *testing.T, to Target, file string) (string, error) {
-	var out strings.Builder
-	err := Import(t.Context(), to, strings.NewReader(file+"\n"+`{"entries":0}`), ImportOptions{Exact: true, Edited: true}, &out)
-	return out.String(), err
+	return importText(t, to, file+"\n"+`{"entries":0}`, ImportOptions{Exact: true, Edited: true})
 }
 
 func TestExactImportRefusesCutFile(t *testing.T) {

@@ -130,14 +130,13 @@ func TestExportSplitsBatches(t *testing.T) {
 		m := withSideTable(t, "state", "ta", "ble")
 		m.operations = [][]byte{batch.Append(nil)}
 		must(0, m.write(t.Context(), c, "main", nil))(t)
-		var file strings.Builder
-		must(ExportAll(t.Context(), c, ExportOptions{}, &file))(t)
-		if !strings.Contains(file.String(), `.011","`) {
-			t.Fatalf("the export lacks the last operation:\n%s", &file)
+		file := exportAll(t, c)
+		if !strings.Contains(file, `.011","`) {
+			t.Fatalf("the export lacks the last operation:\n%s", file)
 		}
-		must(0, Import(t.Context(), c, strings.NewReader(file.String()), ImportOptions{}, io.Discard))(t) // it is equal
+		must(0, Import(t.Context(), c, strings.NewReader(file), ImportOptions{}, io.Discard))(t) // it is equal
 		c = newStoreCluster(t)
-		must(0, Import(t.Context(), c, strings.NewReader(file.String()), o, io.Discard))(t)
+		must(0, Import(t.Context(), c, strings.NewReader(file), o, io.Discard))(t)
 		var got [][]byte
 		c.s.Scan("main", "m", "0", func(_, value []byte, _ uint64) bool {
 			got = append(got, slices.Clone(value))

@@ -49,10 +49,8 @@ func newStoreCluster(t *testing.T) *cluster {
 
 // importStore imports the lines of a store with revision 100.
 func (c *cluster) importStore(lines string, o ImportOptions) (string, error) {
-	var out strings.Builder
 	o.Edited = true
-	err := Import(c.t.Context(), c, strings.NewReader(storeHeader+revisionLine(100)+lines), o, &out)
-	return out.String(), err
+	return importText(c.t, c, storeHeader+revisionLine(100)+lines, o)
 }
 
 func (c *cluster) putKey(key, value string) {

@@ -20,10 +20,7 @@ func TestTimesToLive(t *testing.T) {
 	if !strings.Contains(permanent, formatOne) || !strings.Contains(expiring, formatTwo) {
 		t.Errorf("the files are\n%s%s", permanent, expiring)
 	}
-	var all strings.Builder
-	if _, err := ExportAll(t.Context(), c, ExportOptions{}, &all); err != nil {
-		t.Fatal(err)
-	}
+	all := exportAll(t, c)
 	const withTTL, without = `{"map":"m","key":"a","ttl":30,"value":1}`, `{"map":"m","key":"a","value":1}`
 	for i, step := range []struct {
 		file string
@@ -35,7 +32,7 @@ func TestTimesToLive(t *testing.T) {
 		{expiring, ImportOptions{Space: "copy"}, 0, withTTL},
 		{permanent, ImportOptions{Space: "main"}, cli.ExitRefused, withTTL},
 		{permanent, ImportOptions{Space: "main", Replace: true}, 0, without},
-		{all.String(), ImportOptions{Space: "main", Replace: true}, 0, withTTL},
+		{all, ImportOptions{Space: "main", Replace: true}, 0, withTTL},
 	} {
 		err := Import(t.Context(), c, strings.NewReader(step.file), step.o, &strings.Builder{})
 		if got := c.export(step.o.Space); status(err) != step.code || got != step.want+"\n" {

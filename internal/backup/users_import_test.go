@@ -210,8 +210,7 @@ func TestOtherSpacesComeBeforeClosing(t *testing.T) {
 	from.pass = dataserver.RootPass
 	must(from.importStore(userLines+newKey, ImportOptions{}))(t)
 	from.put("visits", "1")
-	var file strings.Builder
-	must(ExportAll(t.Context(), from, ExportOptions{}, &file))(t)
+	file := exportAll(t, from)
 	for _, o := range []ImportOptions{{}, {Exact: true}} {
 		c := newStoreCluster(t)
 		c.putKey("old", strings.Repeat("x", 1000)) // an exact import shrinks the space
@@ -220,7 +219,7 @@ func TestOtherSpacesComeBeforeClosing(t *testing.T) {
 				return errors.New("the store is closed too early")
 			}
 			return nil
-		}}, strings.NewReader(file.String()), o, io.Discard)
+		}}, strings.NewReader(file), o, io.Discard)
 		if err != nil {
 			t.Errorf("%+v: %v", o, err)
 		}
