@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net/netip"
 	"path/filepath"
 	"strings"
@@ -102,7 +103,8 @@ func TestSites(t *testing.T) {
 				if err != nil {
 					t.Fatalf("%s: %v", name, err)
 				}
-				if _, err := build(host.Boot{Addr: c.Daemons[self.Index].Addr}); err != nil {
+				boot := host.Boot{Addr: c.Daemons[self.Index].Addr, Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))}
+				if _, err := build(boot); err != nil {
 					t.Errorf("%s does not start: %v", name, err)
 				}
 			}

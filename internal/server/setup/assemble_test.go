@@ -5,6 +5,7 @@ package setup_test
 import (
 	"errors"
 	"log/slog"
+	"math/rand/v2"
 	"net/netip"
 	"testing"
 	"time"
@@ -39,7 +40,7 @@ func TestAssembleRefuses(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%s: %v", r.name, err)
 		}
-		m, err := build(host.Boot{})
+		m, err := build(host.Boot{Incarnation: 1, Rand: rand.New(rand.NewPCG(1, 1))})
 		if r.ok && (err != nil || m == nil) || !r.ok && (!errors.Is(err, host.ErrConfig) || m != nil) {
 			t.Errorf("%s: machine %v, error %v", r.name, m != nil, err)
 		}
