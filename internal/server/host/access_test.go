@@ -21,6 +21,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -28,13 +29,13 @@ import (
 type served struct {
 	t                 *testing.T
 	host              *setup.Daemon
-	log               *host.LogBuffer // complete after the daemon's end
+	log               *testtext.Buffer // complete after the daemon's end
 	operator          *admin.Client
 	tcp, unix, socket string // for clients, and for operators
 }
 
 func newServed(t *testing.T) *served {
-	s := &served{t: t, log: &host.LogBuffer{}, unix: filepath.Join(testcluster.ShortDir(t), "s")}
+	s := &served{t: t, log: &testtext.Buffer{}, unix: filepath.Join(testcluster.ShortDir(t), "s")}
 	s.socket = s.unix + ".admin"
 	s.operator = admin.NewClient(s.socket, admin.DialOptions{})
 	return s

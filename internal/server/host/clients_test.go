@@ -13,9 +13,9 @@ import (
 	"testing"
 
 	"evensong/internal/server/config"
-	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testtext"
 )
 
 // TestClientAddresses: with a file, a daemon listens for clients at all addresses (N8), unless the file or the command
@@ -60,9 +60,9 @@ func TestUsualSockets(t *testing.T) {
 	dir := testcluster.ShortDir(t)
 	file := filepath.Join(dir, "file")
 	writeFile(t, file, "")
-	var log *host.LogBuffer
+	var log *testtext.Buffer
 	start := func(usual ...string) (*setup.Daemon, error) {
-		log = &host.LogBuffer{}
+		log = &testtext.Buffer{}
 		c := config.Config{Daemons: []config.Daemon{{Name: "a", Addr: netip.MustParseAddrPort("127.0.0.1:0")}},
 			Segments: []config.Segment{{Kind: config.Unicast, Daemons: []int{0}}}}
 		h, build, err := setup.Assemble(&c, 0, slog.New(slog.NewTextHandler(log, nil)))

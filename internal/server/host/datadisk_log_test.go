@@ -17,8 +17,8 @@ import (
 
 // stopLog makes the handler of the log hang until resume is called.
 func (k *keeper) stopLog() (resume func()) {
-	k.log.mu.Lock()
-	return sync.OnceFunc(k.log.mu.Unlock)
+	k.logGate.Lock()
+	return sync.OnceFunc(k.logGate.Unlock)
 }
 
 // The checks and the writers of all files go on while the handler of the log hangs. Their lines follow later.

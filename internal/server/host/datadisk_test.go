@@ -3,7 +3,6 @@
 package host
 
 import (
-	"bytes"
 	"errors"
 	"log/slog"
 	"net/netip"
@@ -29,6 +28,7 @@ import (
 	"evensong/internal/server/transport"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -107,7 +107,8 @@ type keeper struct {
 	waiting atomic.Int32
 	pause   time.Duration // between checks of the files
 	fail    error         // of each start; nil: it succeeds
-	log     LogBuffer
+	log     testtext.Buffer
+	logGate sync.Mutex
 	n       uint64
 
 	memory   goruntime.Memory
@@ -115,28 +116,17 @@ type keeper struct {
 	editDisk func(*disk.Config) // may be nil
 }
 
-// LogBuffer is a log that may be read while the daemon writes.
-type LogBuffer struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *LogBuffer) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *LogBuffer) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
+// Write adds to the log. It hangs while logGate is held.
+func (k *keeper) Write(b []byte) (int, error) {
+	k.logGate.Lock()
+	defer k.logGate.Unlock()
+	return k.log.Write(b)
 }
 
 func (k *keeper) start(durability string) error {
 	cfg := Config{
 		Name: "a", Transport: transport.Config{Bind: netip.MustParseAddrPort("127.0.0.1:0")}, StateDir: k.dir, DataOnDisk: durability == "disk",
-		Logger:     slog.New(slog.NewTextHandler(&k.log, nil)),
+		Logger:     slog.New(slog.NewTextHandler(k, nil)),
 		Slack:      testwait.Slack,
 		Memory:     k.memory,
 		checkPause: k.pause,

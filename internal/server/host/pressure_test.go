@@ -22,6 +22,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -134,7 +135,7 @@ func TestSlowReaderPolicies(t *testing.T) {
 	}
 	for loop, kind := range loops {
 		begin := func(t *testing.T, l config.Sessions, service func(int) evs.Service) (
-			h *setup.Daemon, sender, slow *rawClient, sent <-chan struct{}, log *host.LogBuffer) {
+			h *setup.Daemon, sender, slow *rawClient, sent <-chan struct{}, log *testtext.Buffer) {
 			s := servePressure(t, kind, l)
 			slow, sender = dialRaw(t, s.unix, "slow"), dialRaw(t, s.unix, "sender")
 			slow.write(frame.AppendJoin(nil, slow.private, "g"))

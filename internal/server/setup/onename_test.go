@@ -3,14 +3,12 @@
 package setup
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +16,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/server/config"
 	"evensong/internal/server/transport"
+	"evensong/internal/testing/testtext"
 )
 
 // site runs daemons in virtual time, on a network in memory, with a resolver of their own.
@@ -25,30 +24,16 @@ type site struct {
 	t       *testing.T
 	network transport.Mem
 	dns     table
-	mu      sync.Mutex
-	log     bytes.Buffer
+	log     testtext.Buffer // of all daemons
 }
 
 func newSite(t *testing.T) *site { return &site{t: t, dns: table{hosts: map[string]string{}}} }
-
-// Write adds to the log of all daemons.
-func (s *site) Write(b []byte) (int, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.log.Write(b)
-}
-
-func (s *site) logged() string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.log.String()
-}
 
 // start starts a daemon at an address, with a configuration that read returns.
 func (s *site) start(name, addr string, read func() config.Config) *Daemon {
 	s.t.Helper()
 	c, at := read(), netip.MustParseAddrPort(addr+":4803")
-	cfg, build, err := Assemble(&c, c.Index(config.ShortName(name)), slog.New(slog.NewTextHandler(s, nil)))
+	cfg, build, err := Assemble(&c, c.Index(config.ShortName(name)), slog.New(slog.NewTextHandler(&s.log, nil)))
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -166,7 +151,7 @@ func TestHostNameGetsNewAddress(t *testing.T) {
 				s.dns.set("b.example", "10.0.0.4")
 				time.Sleep(2 * findAlone)
 				s.sees(a, "[a@10.0.0.1] [b@10.0.0.4] [b=false]")
-				if log := s.logged(); strings.Contains(log, "differ") {
+				if log := s.log.String(); strings.Contains(log, "differ") {
 					t.Errorf("a false warning in\n%s", log)
 				}
 			})
@@ -196,10 +181,10 @@ func TestLongNames(t *testing.T) {
 				t.Errorf("%+v: %v", change, err)
 			}
 		}
-		before := len(s.logged())
+		before := len(s.log.String())
 		b.Close()
 		time.Sleep(time.Minute)
-		if log := s.logged()[before:]; strings.Contains(log, "~") || !strings.Contains(log, second) {
+		if log := s.log.String()[before:]; strings.Contains(log, "~") || !strings.Contains(log, second) {
 			t.Errorf("want only long names in\n%s", log)
 		}
 	})
