@@ -24,7 +24,6 @@ var ownStarts = map[string]string{
 	"internal/server/control/drain_test.go":     "the fixture imports this package",
 	"internal/server/setup/*_test.go":           "the fixture imports this package",
 	"internal/server/host/host_test.go":         "the fixture imports this package, and the machine is an echo",
-	"internal/server/host/epoll_linux_test.go":  "as host_test.go",
 	"internal/server/host/listen_test.go":       "as host_test.go",
 	"internal/server/host/state_test.go":        "as host_test.go",
 	"internal/server/host/datadisk_test.go":     "the fixture imports this package, and the disk is a fake",

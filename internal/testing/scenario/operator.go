@@ -30,7 +30,8 @@ type operator struct {
 	times   Times       // of each store
 	isQuiet atomic.Bool // the members do not write
 
-	backup                    *backup // nil: there is none since the last change of the members
+	backup                    *backup  // nil: there is none since the last change of the members or restore of volumes
+	sinceRepair               []string // the steps since a host has gone to repair
 	hasRecovered, hasRestored bool
 }
 
@@ -38,6 +39,7 @@ type operator struct {
 // waited for a signal in vain.
 type step struct {
 	name    string
+	weight  int
 	applies bool
 	do      func() bool
 }
@@ -55,7 +57,6 @@ func (s *Scenario) Operate(steps int) {
 	s.Heal()
 	s.Require(o.awaitService(), "LIVE", "the new cluster does not serve")
 	time.Sleep(15 * time.Second / time.Duration(len(o.members))) // until the daemons have trimmed the log
-	o.backUp()
 	// Each run omits some kinds of steps, which makes long sequences of the others more likely. Every other run has no
 	// planned tasks.
 	isOmitted := map[string]bool{}
@@ -63,20 +64,37 @@ func (s *Scenario) Operate(steps int) {
 		isOmitted[x.name] = s.Seed%2 == 0 || s.Rand.IntN(3) == 0
 	}
 	for _, x := range o.incidents() {
-		isOmitted[x.name] = s.Rand.IntN(5) == 0
+		isOmitted[x.name] = s.Rand.IntN(8) == 0
 	}
 	isStuck := false
 	for i := 0; i < steps && !isStuck; i++ {
-		possible := slices.DeleteFunc(append(o.tasks(), o.incidents()...), func(x step) bool {
-			return !x.applies || isOmitted[x.name]
-		})
-		if len(possible) == 0 {
-			break
-		}
-		time.Sleep(s.UpTo([]time.Duration{time.Second, 5 * time.Second, 25 * time.Second}[s.Rand.IntN(3)]))
-		isStuck = !o.take(possible[s.Rand.IntN(len(possible))])
+		isStuck = !o.takeNext(isOmitted)
 	}
 	o.conclude(isStuck)
+}
+
+// takeNext takes a random step after a random pause, and often after a backup. A repair takes long, and each
+// incident can happen once during it.
+func (o *operator) takeNext(isOmitted map[string]bool) bool {
+	pause := o.UpTo([]time.Duration{time.Second, 5 * time.Second, 25 * time.Second}[o.Rand.IntN(3)])
+	if len(o.running()) < len(o.members) {
+		pause += 15 * time.Second
+	} else if o.sinceRepair = nil; (o.backup == nil || o.Rand.IntN(4) > 0) && !o.backUp() {
+		return false
+	}
+	time.Sleep(pause)
+	var lots []step
+	for _, x := range append(o.tasks(), o.incidents()...) {
+		if x.applies && !isOmitted[x.name] && !slices.Contains(o.sinceRepair, x.name) {
+			lots = append(lots, slices.Repeat([]step{x}, x.weight)...)
+		}
+	}
+	if len(lots) == 0 {
+		return o.take(step{name: "all hosts return", do: o.takeBack})
+	}
+	x := lots[o.Rand.IntN(len(lots))]
+	o.sinceRepair = append(o.sinceRepair, x.name)
+	return o.take(x)
 }
 
 // tasks is the table of planned steps. The manual allows them only while all voters run.
@@ -84,14 +102,13 @@ func (o *operator) tasks() []step {
 	n := len(o.members)
 	isWhole := len(o.running()) == n
 	return []step{
-		{"add a member", isWhole && n < mostMembers, o.planned(1, func(*member) bool { return o.add() })},
-		{"remove members", isWhole && n > 1, o.planned(n-1, o.remove)},
-		{"move members", isWhole && n < mostMembers, o.planned(n, func(m *member) bool { return o.add() && o.remove(m) })},
-		{"replace members", isWhole && n >= 3, o.planned(n, o.replace)},
-		{"rename members", isWhole && n >= 3, o.planned(n, o.rename)},
-		{"restart members", isWhole, o.planned(n, o.restart)},
-		{"back up", isWhole, o.backUp},
-		{"roll back", isWhole && o.backup != nil, o.rollBack},
+		{"add a member", 2, isWhole && n < mostMembers, o.planned(1, func(*member) bool { return o.add() })},
+		{"remove members", 2, isWhole && n > 1, o.planned(n-1, o.remove)},
+		{"move members", 2, isWhole && n < mostMembers, o.planned(n, func(m *member) bool { return o.add() && o.remove(m) })},
+		{"replace members", 2, isWhole && n >= 3, o.planned(n, o.replace)},
+		{"rename members", 2, isWhole && n >= 3, o.planned(n, o.rename)},
+		{"restart members", 2, isWhole, o.planned(n, o.restart)},
+		{"roll back", 1, isWhole && o.backup != nil, o.rollBack},
 	}
 }
 
@@ -100,11 +117,10 @@ func (o *operator) incidents() []step {
 	n, running := len(o.members), len(o.running())
 	isWhole := running == n
 	return []step{
-		{"storm", isWhole, o.storm},
-		{"a host goes to repair", isWhole && n >= 3, o.sendAway},
-		{"a host returns", !isWhole, o.takeBack},
-		{"the storage fails", o.backup != nil, o.restoreVolumes},
-		{"hosts are lost", running > 1, o.loseHosts},
+		{"storm", 1, isWhole, o.storm},
+		{"a host goes to repair", 3, isWhole && n >= 3, o.sendAway},
+		{"the storage fails", 1, o.backup != nil, o.restoreVolumes},
+		{"hosts are lost", 1, running > 1, o.loseHosts},
 	}
 }
 

@@ -59,6 +59,7 @@ func (o *operator) restoreVolumes() bool {
 		}
 	}
 	o.Count(map[bool]string{true: "restored devices", false: "restored files"}[isDevice])
+	o.backup = nil
 	o.ledger.accept(o.members...)
 	if !isDevice {
 		o.ledger.blame(failed[0], "a cluster that continues with directories from files")

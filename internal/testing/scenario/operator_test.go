@@ -17,7 +17,11 @@ var knownFaults = []string{
 	"the first by: a replacement while all voters were complete",
 	"the first by: a removal after RemoveVoter has succeeded",
 	"a transfer replaces the store of",
+	"the first by: a cluster that continues with directories from files",
 }
+
+// soughtFaults are those that the fixed seeds must find. The last one is too rare for that.
+var soughtFaults = knownFaults[:3]
 
 // operate runs the operator, and returns the known fault that it has found, if any. Other violations fail the test.
 func operate(t *testing.T, seed uint64, seen map[string]int) (found string) {
@@ -47,7 +51,7 @@ func TestOperator(t *testing.T) {
 func TestOperatorFindsKnownFaults(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	const seeds = 64
-	missing := slices.Clone(knownFaults)
+	missing := slices.Clone(soughtFaults)
 	for seed := uint64(1); seed <= seeds && len(missing) > 0 && !t.Failed(); seed++ {
 		found := operate(t, seed, nil)
 		missing = slices.DeleteFunc(missing, func(text string) bool { return text == found })
