@@ -136,7 +136,7 @@ var policy = []struct{ name, dir, may string }{
 	{"source", "release/source", ""}, // files of a commit
 	{"repolint", "internal/testing/repolint", ""},
 	{"testcert", "internal/testing/testcert", ""},                     // certificates for tests
-	{"testtext", "internal/testing/testtext", ""},                     // texts in the encodings of editors
+	{"testtext", "internal/testing/testtext", ""},                     // encoded texts, and a buffer for logs
 	{"testcluster", "internal/testing/testcluster", "testport"},       // starts the processes of tests and benchmarks
 	{"testseed", "internal/testing/testseed", ""},                     // chooses the seeds of random tests
 	{"testlong", "internal/testing/testlong", ""},                     // marks the tests that a plain go test skips
