@@ -33,8 +33,10 @@ func TestRefusalNamesAdminSocket(t *testing.T) {
 // A daemon with only a "deny" rule says that spaces need an "allow" rule.
 func TestDenyRuleClosesSpaces(t *testing.T) {
 	ctx := testwait.Context(t)
-	n := must(lone(ctx, t, Config{AccessRules: "deny join group=secret"}).Open(ctx, "")).Counter("n")
-	_, err := n.Add(ctx, 1)
+	s := must(lone(ctx, t, Config{AccessRules: "deny join group=secret"}).Open(ctx, ""))
+	_, err := replicated.OpenMap[int](ctx, s, "m")
+	wantError(t, err, "the access rules")
+	_, err = s.Counter("n").Add(ctx, 1)
 	wantError(t, err, `only "deny" rules`, `"allow change space=NAME from=NETWORK"`)
 }
 

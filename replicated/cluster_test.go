@@ -40,7 +40,13 @@ func (c *cluster) open(opts ...Option) *Space { return c.openAt("a", opts...) }
 // openAt opens a space that closes with the test.
 func (c *cluster) openAt(daemon string, opts ...Option) *Space {
 	c.t.Helper()
-	s, err := c.tryOpen(daemon+":1", opts...)
+	return c.openVia(daemon+":1", client.WithDialFunc(c.Dial), opts...)
+}
+
+// openVia is openAt for any addresses, with a dialer of the test.
+func (c *cluster) openVia(addresses string, dialer client.Option, opts ...Option) *Space {
+	c.t.Helper()
+	s, err := c.tryOpen(addresses, append([]Option{WithClient(dialer)}, opts...)...)
 	c.Check(err)
 	c.t.Cleanup(func() { _ = s.Close() })
 	return s
@@ -59,6 +65,14 @@ func (c *cluster) openOverCable(opts ...Option) (*Space, *testwire.Cable) {
 
 // silence stops a daemon from answering, or lets it answer again.
 func (c *cluster) silence(daemon int, yes bool) { c.Set(func() { c.Daemons[daemon].Silent = yes }) }
+
+// mapOf opens a map, or ends the test.
+func mapOf[V any](t testing.TB, s *Space, name string) *Map[V] {
+	t.Helper()
+	m, err := OpenMap[V](t.Context(), s, name)
+	must(t, err)
+	return m
+}
 
 // keys are some that tests use.
 var keys = func() (k []string) {

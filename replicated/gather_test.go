@@ -32,8 +32,7 @@ type tap struct {
 func newTap(t *testing.T) (*tap, *Map[string]) {
 	t.Helper()
 	s := newCluster(t, 1).open()
-	m, err := OpenMap[string](t.Context(), s, "m")
-	must(t, err)
+	m := mapOf[string](t, s, "m")
 	must(t, m.Put(t.Context(), "k", "v"))
 	s.mu.Lock()
 	defer s.mu.Unlock()

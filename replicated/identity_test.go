@@ -126,8 +126,7 @@ func TestOtherData(t *testing.T) {
 		m, err := OpenMap[int](ctx, b.Space, "m")
 		want("open", err, nil)
 		want("ephemeral", m.PutEphemeral(ctx, "here", 1), nil)
-		machine, err := OpenMachine(ctx, b.Space, "sum", func() *stayingSum { return &stayingSum{} })
-		want("open", err, nil)
+		machine := openNotes(t, b.Space)
 		ended, hold := make(chan error, 3), func(ctx context.Context, _ Token) error { <-ctx.Done(); return nil }
 		held := make(chan error, 1)
 		go func() { held <- b.Lock(ctx, "l", hold) }()
@@ -172,13 +171,6 @@ func TestOtherData(t *testing.T) {
 		want("lock", b.TryLock(ctx, "l", func(context.Context, Token) error { return nil }), nil)
 		other.wantUntouched()
 	})
-}
-
-type stayingSum struct{ N int }
-
-func (s *stayingSum) Apply(_ Moment, n int) int {
-	s.N += n
-	return s.N
 }
 
 // One daemon has bootstrapped alone. The space moves on to its own data, even if that has no majority.

@@ -25,9 +25,7 @@ func (c *cluster) openLocal(local *atomic.Pointer[cluster]) *Space {
 		}
 		return c.Dial(ctx, network, address)
 	}
-	s, err := Open(c.t.Context(), "unix:/never-dialed", "test", WithClient(client.WithDialFunc(dial)))
-	c.Check(err)
-	c.t.Cleanup(func() { _ = s.Close() })
+	s := c.openVia("unix:/never-dialed", client.WithDialFunc(dial))
 	s.hasHadPage.Store(true) // these connections pass no page
 	return s
 }

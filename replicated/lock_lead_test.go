@@ -130,7 +130,6 @@ func TestLeadNewData(t *testing.T) {
 		if err := <-result; err != nil || terms[1] < terms[0]+4_000_000 {
 			t.Errorf("TERMS: %v (%v)", terms, err)
 		}
-		s.Close()
 	})
 }
 

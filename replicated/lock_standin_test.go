@@ -41,8 +41,6 @@ func TestStandIn(t *testing.T) {
 func TestBreakUnseen(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, operator := c.open(), c.openAt("b")
-		defer s.Close()
-		defer operator.Close()
 		err := s.Lock(t.Context(), "l", func(ctx context.Context, _ Token) error {
 			c.Change(func() { c.Daemons[0].Holds, c.Daemons[1].Down = opens, true })
 			synctest.Wait()

@@ -53,9 +53,6 @@ func TestLockOrder(t *testing.T) {
 		if n := c.Len("lock:l"); n != 0 {
 			t.Errorf("%d entries are left", n)
 		}
-		for _, s := range spaces {
-			s.Close()
-		}
 	})
 }
 
@@ -115,8 +112,6 @@ func TestLockLost(t *testing.T) {
 		if err := s.Lock(t.Context(), "l", func(context.Context, Token) error { return nil }); err != nil {
 			t.Error(err)
 		}
-		s.Close()
-		other.Close()
 	})
 }
 
@@ -136,7 +131,6 @@ func TestLockLostUnnoticed(t *testing.T) {
 			}
 			cancel()
 		}
-		s.Close()
 	})
 }
 
@@ -194,8 +188,6 @@ func TestLockGiveUp(t *testing.T) {
 func TestTryLock(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
-		defer s.Close()
-		defer other.Close()
 		never := func(context.Context, Token) error { return errors.New("the function was called") }
 		type call = func(*Space, context.Context, string, func(context.Context, Token) error) error
 		for object, try := range map[string]call{"lock:l": (*Space).TryLock, "lead:l": (*Space).TryLead} {

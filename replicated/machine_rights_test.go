@@ -74,7 +74,7 @@ func TestMachineResumes(t *testing.T) {
 			c.SetRights(false, true)
 			addNotes(t, other, 20, strings.Repeat("x", size))
 			wantAnswers(1)
-			wantRefused(t, errorOf(o.Do(ctx, "")), o.Read(ctx, func(*notes) {}), errorOf(Ask(ctx, o, "")))
+			wantRefused(t, second(o.Do(ctx, "")), o.Read(ctx, func(*notes) {}), second(Ask(ctx, o, "")))
 			if len(waited) > 0 || len(waitForNotes(t, o, 0)) > 0 || o.Err() != nil {
 				t.Fatalf("a wait has ended; the copy has the error %v", o.Err())
 			}

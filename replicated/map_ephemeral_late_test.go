@@ -95,7 +95,6 @@ func TestEphemeralFollowsOutcome(t *testing.T) {
 func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 	c := newCluster(t, 1)
 	s, d := c.open(), c.Daemons[0]
-	defer s.Close()
 	m := openInts(t, s, "m")
 	defer s.keepSession()()
 	before := ""
@@ -154,7 +153,6 @@ func giveUpBeforeOutage(t *testing.T, u lateUpdate, f fate) {
 func TestLateEphemeralStays(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
-		defer s.Close()
 		m := openInts(t, s, "m")
 		must(t, m.Put(t.Context(), "registers", 1))
 		c.Lag(0, true)
@@ -196,7 +194,6 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 	for _, forgotten := range []bool{false, true} {
 		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s := c.open()
-			defer s.Close()
 			m := openInts(t, s, "m")
 			must(t, m.PutEphemeral(t.Context(), "a", 1))
 			time.Sleep(1100 * time.Millisecond)
@@ -225,7 +222,6 @@ func TestEphemeralAnswersInAnotherOrder(t *testing.T) {
 func TestEphemeralDeleteWaitsInGate(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
-		defer s.Close()
 		m := openInts(t, s, "m")
 		bulk, err := OpenMap[string](t.Context(), s, "bulk")
 		if err == nil {

@@ -63,7 +63,6 @@ func TestEphemeral(t *testing.T) {
 		s.Close()
 		time.Sleep(100 * time.Millisecond) // Close does not wait for the commit, but that needs much less than a lease
 		has("a:5")
-		other.Close()
 	})
 }
 
@@ -121,7 +120,6 @@ func TestEphemeralTaken(t *testing.T) {
 		if _, err := m.Get(ctx, "a"); !errors.Is(err, ErrNotFound) {
 			t.Error("the first program has taken the key back:", err)
 		}
-		s.Close()
 	})
 }
 
@@ -143,7 +141,6 @@ func TestEphemeralLateAnswer(t *testing.T) {
 		if v, err := m.Get(ctx, "a"); v != 1 || err != nil {
 			t.Error("the entry does not return:", err)
 		}
-		s.Close()
 	})
 }
 
@@ -188,6 +185,5 @@ func TestSessionHolds(t *testing.T) {
 			t.Error("the program goes on to ask")
 		}
 		s.mu.Unlock()
-		s.Close()
 	})
 }

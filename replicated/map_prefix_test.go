@@ -24,7 +24,7 @@ func openPrefix(t *testing.T, s *Space, prefix string) *Map[int] {
 	return m
 }
 
-func wantAll(t *testing.T, m *Map[int], want string) {
+func wantAll[V any](t *testing.T, m *Map[V], want string) {
 	t.Helper()
 	all, err := m.All(t.Context())
 	if fmt.Sprint(all) != "map["+want+"]" || err != nil {
@@ -52,7 +52,6 @@ func second[T any](_ T, err error) error { return err }
 func TestPrefix(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		whole := openInts(t, s, "m")
 		must(t, whole.Put(ctx, "a", 0), whole.Put(ctx, "a/1", 1), whole.Put(ctx, "a0", 0))
 		part := openPrefix(t, s, "a/")
@@ -186,7 +185,6 @@ func TestRefusalTexts(t *testing.T) {
 func TestPrefixEphemeral(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		openPrefix(t, s, "other/")
 		a, b := openPrefix(t, s, "a/"), openPrefix(t, s, "b/")
 		must(t, a.PutEphemeral(ctx, "a/1", 1), b.PutEphemeral(ctx, "b/1", 2), b.Close())

@@ -21,7 +21,7 @@ func TestUpdateAwaitsResumingCopy(t *testing.T) {
 		c.Check(m.Put(ctx, "k", 1))
 		deleteAll := func() <-chan error {
 			done := make(chan error, 1)
-			go func() { done <- errorOf(s.DeleteAll(ctx)) }()
+			go func() { done <- second(s.DeleteAll(ctx)) }()
 			synctest.Wait()
 			return done
 		}

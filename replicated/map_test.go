@@ -33,8 +33,7 @@ func TestLostEntries(t *testing.T) {
 func TestCopyInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, ctx := newCluster(t, 1), t.Context()
-		theirs, err := OpenMap[string](ctx, c.open(), "m")
-		must(t, err)
+		theirs := mapOf[string](t, c.open(), "m")
 		for _, key := range keys[:6] {
 			must(t, theirs.Put(ctx, key, strings.Repeat("x", 200<<10)))
 		}
@@ -43,6 +42,7 @@ func TestCopyInParts(t *testing.T) {
 		opened := make(chan error, 1)
 		var m *Map[string]
 		go func() {
+			var err error
 			m, err = OpenMap[string](ctx, s, "m")
 			opened <- err
 		}()

@@ -16,12 +16,7 @@ import (
 	"evensong/internal/shared/statecodec"
 )
 
-func openInts(t testing.TB, s *Space, name string) *Map[int] {
-	t.Helper()
-	m, err := OpenMap[int](t.Context(), s, name)
-	must(t, err)
-	return m
-}
+func openInts(t testing.TB, s *Space, name string) *Map[int] { return mapOf[int](t, s, name) }
 
 var errFunds = errors.New("not enough money")
 
@@ -78,9 +73,7 @@ func TestTransact(t *testing.T) {
 		})
 		must(t, err)
 		other := c.open()
-		if all, err := openInts(t, other, "accounts").All(ctx); fmt.Sprint(all) != "map[ben:30]" || err != nil {
-			t.Error(all, err)
-		}
+		wantAll(t, openInts(t, other, "accounts"), "ben:30")
 		if v, err := openLimits(t, other).Get(ctx, "eu"); v.PerSecond != 2 || err != nil {
 			t.Error(v, err)
 		}
@@ -175,10 +168,8 @@ func TestTransactMistakes(t *testing.T) {
 		if text, err := OpenMap[string](ctx, s, "texts"); err != nil || text.Put(ctx, "x", "text") != nil {
 			t.Fatal(err)
 		}
-		large, err := OpenMap[string](ctx, s, "large")
-		must(t, err)
-		functions, err := OpenMap[func()](ctx, s, "functions")
-		must(t, err)
+		large := mapOf[string](t, s, "large")
+		functions := mapOf[func()](t, s, "functions")
 		must(t, m.Put(ctx, "a", 1))
 		var kept *Tx
 		for want, f := range map[string]func(tx *Tx){
@@ -271,7 +262,6 @@ func TestTransactLostSession(t *testing.T) {
 		if n, err := m.Get(ctx, "n"); n != 6 || err != nil {
 			t.Error(n, err)
 		}
-		s.Close()
 	})
 }
 
@@ -300,7 +290,6 @@ func TestTransactWaitsForCopies(t *testing.T) {
 		if err != nil || runs != 2 || time.Since(start) < time.Second {
 			t.Error(err, runs, time.Since(start))
 		}
-		s.Close()
 	})
 }
 

@@ -23,15 +23,9 @@ func TestWatch(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other := c.open(), c.openAt("b")
 		m, theirs, ctx := openLimits(t, s), openLimits(t, other), t.Context()
-		must := func(err error) {
-			t.Helper()
-			if err != nil {
-				t.Error(err)
-			}
-		}
-		must(m.Put(ctx, "us", limit{2}))
-		must(m.Put(ctx, "eu", limit{1}))
-		must(m.Put(ctx, "k01", limit{1}))
+		must(t, m.Put(ctx, "us", limit{2}))
+		must(t, m.Put(ctx, "eu", limit{1}))
+		must(t, m.Put(ctx, "k01", limit{1}))
 		var got []string
 		done := make(chan bool)
 		go func() {
@@ -48,18 +42,18 @@ func TestWatch(t *testing.T) {
 			}
 		}()
 		synctest.Wait()
-		must(theirs.Put(ctx, "eu", limit{3}))
-		must(m.Delete(ctx, "us"))
+		must(t, theirs.Put(ctx, "eu", limit{3}))
+		must(t, m.Delete(ctx, "us"))
 		synctest.Wait()
 		// The program loses its session, and misses changes until it has another one.
 		c.Set(func() { c.Daemons[0].Down, c.Daemons[1].Down = true, true })
 		c.Cut(0)
 		texts, err := OpenMap[string](ctx, other, "limits")
-		must(errors.Join(err, theirs.Put(ctx, "eu", limit{4}), theirs.Put(ctx, "eu", limit{5})))
-		must(theirs.Delete(ctx, "k01"))
-		must(texts.Put(ctx, "k02", "no limit"))
+		must(t, err, theirs.Put(ctx, "eu", limit{4}), theirs.Put(ctx, "eu", limit{5}))
+		must(t, theirs.Delete(ctx, "k01"))
+		must(t, texts.Put(ctx, "k02", "no limit"))
 		for i := range 9 {
-			must(theirs.Put(ctx, keys[19-i], limit{}))
+			must(t, theirs.Put(ctx, keys[19-i], limit{}))
 		}
 		c.Set(func() { c.Daemons[0].Down = false })
 		if _, err := m.Get(ctx, "eu"); err != nil {
@@ -146,8 +140,7 @@ func follow(t *testing.T, changes iter.Seq2[Entry[limit], error], copied map[str
 func TestWatchEnds(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
-		m, err := OpenMap[[]string](t.Context(), s, "texts")
-		must(t, err)
+		m := mapOf[[]string](t, s, "texts")
 		large := []string{strings.Repeat("x", 1<<20-10)}
 		must(t, m.Put(t.Context(), "eu", large))
 		n := 0
@@ -186,8 +179,6 @@ func TestWatchEnds(t *testing.T) {
 func TestWatchSynced(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, other, ctx := c.openAt("a"), c.openAt("b"), t.Context()
-		defer other.Close()
-		defer s.Close()
 		m, theirs := openInts(t, s, "m"), openInts(t, other, "m")
 		for e := range m.WatchSynced(ctx) { //nolint:errcheck // an error ends the loop
 			if e != (Entry[int]{Synced: true}) {

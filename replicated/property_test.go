@@ -110,8 +110,7 @@ func unsteadyCluster(t *testing.T, seed uint64) *cluster {
 func testOnce(t *testing.T, seed uint64) {
 	c := unsteadyCluster(t, seed)
 	filler := c.open()
-	padding, err := OpenMap[map[string]string](t.Context(), filler, "limits")
-	must(t, err)
+	padding := mapOf[map[string]string](t, filler, "limits")
 	for _, key := range keys[10:50] { // so that a copy comes in parts
 		must(t, padding.PutAsync(t.Context(), key, map[string]string{"Text": strings.Repeat("x", 2<<10)}))
 	}
@@ -152,9 +151,6 @@ func testOnce(t *testing.T, seed uint64) {
 	}
 	if got := int(n) + v.PerSecond; got < len(x.acked) || got > len(x.acked)+x.unknown {
 		t.Errorf("%d updates have taken effect; %d are acknowledged, %d unknown", got, len(x.acked), x.unknown)
-	}
-	for _, s := range spaces {
-		s.Close()
 	}
 }
 
@@ -281,9 +277,6 @@ func testBank(t *testing.T, seed uint64) {
 	if n, err := spaces[0].Counter("moved").Get(t.Context()); n < moved.Load() || n > moved.Load()+unknown.Load() || err != nil {
 		t.Errorf("DATA-3: %d transfers have happened (%v); %d are acknowledged, %d unknown", n, err, moved.Load(), unknown.Load())
 	}
-	for _, s := range spaces {
-		s.Close()
-	}
 }
 
 func sumOf(all map[string]int) (sum int) {
@@ -302,7 +295,6 @@ func TestPrefixCopies(t *testing.T) {
 			var work sync.WaitGroup
 			for p := range uint64(3) {
 				s, own := c.open(), fmt.Sprint(p, "/")
-				defer s.Close()
 				all := []*Map[int]{openPrefix(t, s, own), openPrefix(t, s, own+"k0"), openPrefix(t, s, "")}
 				work.Go(func() { changePrefixes(t, rand.New(rand.NewPCG(seed, p)), own, all) })
 			}

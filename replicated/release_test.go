@@ -27,7 +27,6 @@ func copies(t *testing.T, s *Space) int {
 func TestMapClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := newCluster(t, 1).open(), t.Context()
-		defer s.Close()
 		m, second := openInts(t, s, "m"), openInts(t, s, "m")
 		watched := make(chan int)
 		go func() {
@@ -69,7 +68,6 @@ func TestMapClose(t *testing.T) {
 func TestMapCloseEphemeral(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		m := openInts(t, s, "m")
 		must(t, m.PutEphemeral(ctx, "k", 1), m.Close())
 		for _, cut := range []bool{true, false, true, false} {
@@ -93,7 +91,6 @@ func TestMapCloseEphemeral(t *testing.T) {
 func TestPanicReleases(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		for object, call := range map[string]func(){
 			"split:x": func() { _ = s.Split(ctx, "x", func(context.Context, Share) error { panic("mistake") }) },
 			"lock:x":  func() { _ = s.Lock(ctx, "x", func(context.Context, Token) error { panic("mistake") }) },

@@ -21,8 +21,6 @@ func wantRefused(t *testing.T, errs ...error) {
 	}
 }
 
-func errorOf[T any](_ T, err error) error { return err }
-
 // watchEnd begins a loop over a map. The channel gets its first error.
 func watchEnd(t *testing.T, m *Map[int]) <-chan error {
 	end := make(chan error, 1)
@@ -50,9 +48,9 @@ func TestMapResumes(t *testing.T) {
 			c.SetRights(false, true)
 			c.Check(other.Put(ctx, "k", 2), other.Delete(ctx, "gone"))
 			time.Sleep(10 * time.Minute)
-			read := s.Transact(ctx, func(tx *Tx) error { return errorOf(m.In(tx).Get("k")) })
-			wantRefused(t, <-loop, <-watchEnd(t, m), errorOf(m.Get(ctx, "k")), m.Put(ctx, "k", 7), read,
-				errorOf(m.Update(ctx, "k", increment)), errorOf(OpenMap[int](ctx, s, "m")))
+			read := s.Transact(ctx, func(tx *Tx) error { return second(m.In(tx).Get("k")) })
+			wantRefused(t, <-loop, <-watchEnd(t, m), second(m.Get(ctx, "k")), m.Put(ctx, "k", 7), read,
+				second(m.Update(ctx, "k", increment)), second(OpenMap[int](ctx, s, "m")))
 
 			c.SetRights(true, true)
 			switch trigger {
@@ -69,7 +67,7 @@ func TestMapResumes(t *testing.T) {
 				t.Fatalf("RESUMED: after %s, the copy has %v, %v", trigger, all, err)
 			}
 			loop = watchEnd(t, m)
-			c.Check(errorOf(m.Update(ctx, "k", increment)), m.Close())
+			c.Check(second(m.Update(ctx, "k", increment)), m.Close())
 			if len(loop) > 0 || copies(t, s) > 0 {
 				t.Errorf("%d new loops have failed, and %d copies outlast Close", len(loop), copies(t, s))
 			}
@@ -84,7 +82,7 @@ func TestReadBesideLostRight(t *testing.T) {
 		c.Check(m.Put(t.Context(), "k", 1))
 		c.Change(func() { c.Outage = true })
 		got := make(chan error)
-		go func() { got <- errorOf(m.Get(t.Context(), "k")) }()
+		go func() { got <- second(m.Get(t.Context(), "k")) }()
 		c.SetRights(false, true)
 		c.Change(func() { c.Outage = false })
 		wantRefused(t, <-got)

@@ -5,7 +5,6 @@ package replicated
 import (
 	"context"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -52,43 +51,9 @@ func TestOpenBesideSilentDaemons(t *testing.T) {
 			return c.Dial(ctx, network, address)
 		}
 		began := time.Now()
-		s, err := Open(t.Context(), "a:1,b:1,c:1", "test", WithClient(client.WithDialFunc(dial)))
-		must(t, err)
-		defer s.Close()
+		c.openVia("a:1,b:1,c:1", client.WithDialFunc(dial))
 		if took := time.Since(began); took > 1100*time.Millisecond {
 			t.Errorf("Open took %v", took)
-		}
-	})
-}
-
-// narrow is a connection that sends 512 KiB in a second.
-type narrow struct{ net.Conn }
-
-func (n narrow) Write(b []byte) (written int, err error) {
-	for piece := range slices.Chunk(b, 16<<10) {
-		time.Sleep(time.Duration(len(piece)) * time.Second / (512 << 10))
-		k, err := n.Conn.Write(piece)
-		if written += k; err != nil {
-			return written, err
-		}
-	}
-	return written, nil
-}
-
-// On a slow link the ping waits behind a large update. The space allows for that, and does not move for ever.
-func TestSlowLink(t *testing.T) {
-	inCluster(t, 2, func(t *testing.T, c *cluster) {
-		dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-			nc, err := c.Dial(ctx, network, address)
-			return narrow{nc}, err
-		}
-		s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))
-		must(t, err)
-		defer s.Close()
-		m, err := OpenMap[string](t.Context(), s, "m")
-		must(t, err)
-		if err := m.Put(t.Context(), "k", strings.Repeat("x", 900<<10)); err != nil {
-			t.Error(err)
 		}
 	})
 }

@@ -58,7 +58,6 @@ func TestFairness(t *testing.T) {
 		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			c.SetDelay(time.Millisecond)
 			s, ctx := c.open(), t.Context()
-			defer s.Close()
 			m := openInts(t, s, "m")
 			var runs atomic.Int64
 			made := crowd(t, callers, calls, func(i int) error {
@@ -98,7 +97,6 @@ func TestFairness(t *testing.T) {
 func TestTurnPassesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, ctx := newCluster(t, 1).open(), t.Context()
-		defer s.Close()
 		m := openInts(t, s, "m")
 		var runs atomic.Int64
 		func() {
@@ -147,7 +145,6 @@ func TestTurnPassesOn(t *testing.T) {
 func TestReadersShareKey(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		m := openInts(t, s, "m")
 		var ran atomic.Int64
 		begin := time.Now()
@@ -174,7 +171,6 @@ func TestManyWaiters(t *testing.T) {
 	cost := func(n int) (bytes uint64) {
 		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			s, ctx := c.open(), t.Context()
-			defer s.Close()
 			var before, after runtime.MemStats
 			var all sync.WaitGroup
 			var served []int

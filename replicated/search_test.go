@@ -34,9 +34,7 @@ func TestStaysInCluster(t *testing.T) {
 					}
 				})
 			})
-			s, err := c.tryOpen(x.given)
-			must(t, err)
-			defer s.Close()
+			s := c.openVia(x.given, client.WithDialFunc(c.Dial))
 			c.Set(func() {
 				c.Daemons[0].Down = true
 				if x.isOther {
@@ -46,7 +44,7 @@ func TestStaysInCluster(t *testing.T) {
 			s.mu.Lock()
 			s.conn.Break()
 			s.mu.Unlock()
-			_, err = s.Counter("n").Add(t.Context(), 1)
+			_, err := s.Counter("n").Add(t.Context(), 1)
 			if !errors.Is(err, x.want) {
 				t.Errorf("%+v: an update gives %v", x, err)
 			}
@@ -129,10 +127,8 @@ func TestPollsEachDaemonOnce(t *testing.T) {
 			dials.Add(1)
 			return c.Dial(ctx, network, address)
 		})
-		s, err := Open(t.Context(), "a:1,b:1,b:2", "test", WithClient(dial))
-		must(t, err)
-		defer s.Close()
-		_, err = s.Counter("n").Add(t.Context(), 1)
+		s := c.openVia("a:1,b:1,b:2", dial)
+		_, err := s.Counter("n").Add(t.Context(), 1)
 		if !errors.Is(err, ErrNoMajority) || dials.Load() > 20 {
 			t.Errorf("%d connections, %v", dials.Load(), err)
 		}

@@ -20,12 +20,7 @@ import (
 
 type limit struct{ PerSecond int }
 
-func openLimits(t testing.TB, s *Space) *Map[limit] {
-	t.Helper()
-	m, err := OpenMap[limit](t.Context(), s, "limits")
-	must(t, err)
-	return m
-}
+func openLimits(t testing.TB, s *Space) *Map[limit] { return mapOf[limit](t, s, "limits") }
 
 func TestCounter(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
@@ -96,9 +91,7 @@ func TestMap(t *testing.T) {
 		if v.PerSecond != 1 || err != nil {
 			t.Error(v, err)
 		}
-		if all, err := other.All(ctx); fmt.Sprint(all) != "map[eu:{400} us:{1}]" || err != nil {
-			t.Error(all, err)
-		}
+		wantAll(t, other, "eu:{400} us:{1}")
 		for range 2 {
 			if err := m.Delete(ctx, "eu"); err != nil {
 				t.Error(err)
@@ -204,20 +197,17 @@ func TestMistakes(t *testing.T) {
 		_, addToMap := s.Counter("limits").Add(ctx, 1)
 		_, slash := OpenMap[limit](ctx, s, "a/b")
 		_, empty := s.Counter("").Add(ctx, 1)
-		texts, err := OpenMap[string](ctx, s, "limits")
-		must(t, err)
+		texts := mapOf[string](t, s, "limits")
 		_, wrongType := texts.Peek("eu")
 		_, wrongTypes := texts.All(ctx)
-		secret, err := OpenMap[limit](ctx, s, "secret")
-		must(t, err)
+		secret := mapOf[limit](t, s, "secret")
 		c.SetRights(true, false)
 		noRight := secret.Put(ctx, "eu", limit{})
 		c.SetRights(true, true)
 		if !errors.Is(noRight, client.ErrAuth) {
 			t.Error(noRight)
 		}
-		functions, err := OpenMap[func()](ctx, s, "functions")
-		must(t, err)
+		functions := mapOf[func()](t, s, "functions")
 		wantText(t, counterAsMap, `open map "visits": "visits" in the space "test" is a counter`)
 		wantText(t, mapAsCounter, `read counter "limits": "limits" in the space "test" is a map`)
 		for want, err := range map[string]error{
@@ -244,7 +234,7 @@ func TestMistakes(t *testing.T) {
 		c.Set(func() {
 			c.Filter = editWelcome(func(w *frame.NativeWelcomeInfo) { w.Capabilities = []string{frame.NativeCapData} })
 		})
-		_, err = c.tryOpen("a:1")
+		_, err := c.tryOpen("a:1")
 		if !errors.Is(err, client.ErrVersion) || !strings.Contains(err.Error(), "daemon a is older than 0.8.0") {
 			t.Error(err)
 		}
@@ -300,10 +290,7 @@ func TestNoMajority(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Error(err)
 		}
-		if all, err := m.All(ctx); fmt.Sprint(all) != "map[eu:{1} us:{5}]" || err != nil {
-			t.Error(all, err)
-		}
-		s.Close()
+		wantAll(t, m, "eu:{1} us:{5}")
 	})
 }
 
@@ -331,7 +318,6 @@ func TestLostSession(t *testing.T) {
 		if d := time.Since(start); d > 10*50*time.Millisecond {
 			t.Errorf("ten updates took %v", d)
 		}
-		s.Close()
 	})
 }
 
@@ -354,7 +340,6 @@ func TestLostUpdate(t *testing.T) {
 		if v, err := n.Get(t.Context()); v != 201 || err != nil {
 			t.Error(v, err)
 		}
-		s.Close()
 	})
 }
 
@@ -384,37 +369,31 @@ func TestForgotten(t *testing.T) {
 		if v, err := n.Add(t.Context(), 1); v != 4 || err != nil {
 			t.Error(v, err)
 		}
-		s.Close()
 	})
 }
 
 // A program leaves a daemon that is cut off from the others, if it needs one that is not.
 func TestLonelyDaemon(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		s := c.open()
-		ctx := t.Context()
-		s.Counter("n").Add(ctx, 1)
+	testLeaving(t, 3, 5*time.Second, func(c *cluster) {
 		c.Change(func() { c.Daemons[0].Alone, c.Daemons[1].Alone = true, true })
-		start := time.Now()
-		if n, err := s.Counter("n").Add(ctx, 1); n != 2 || err != nil || time.Since(start) > 5*time.Second {
-			t.Error(n, err, time.Since(start))
-		}
-		s.Close()
 	})
 }
 
 // A daemon that hangs loses its clients after a second, and they lose nothing.
 func TestHungDaemon(t *testing.T) {
-	inCluster(t, 2, func(t *testing.T, c *cluster) {
-		s := c.open()
-		ctx := t.Context()
-		s.Counter("n").Add(ctx, 1)
-		c.Set(func() { c.Daemons[0].Silent = true })
+	testLeaving(t, 2, 1500*time.Millisecond, func(c *cluster) { c.silence(0, true) })
+}
+
+// testLeaving demands that an update succeeds within a limit, after a fault of the program's daemon.
+func testLeaving(t *testing.T, daemons int, limit time.Duration, fault func(*cluster)) {
+	inCluster(t, daemons, func(t *testing.T, c *cluster) {
+		counter := c.open().Counter("n")
+		must(t, second(counter.Add(t.Context(), 1)))
+		fault(c)
 		start := time.Now()
-		if n, err := s.Counter("n").Add(ctx, 1); n != 2 || err != nil || time.Since(start) > 1500*time.Millisecond {
+		if n, err := counter.Add(t.Context(), 1); n != 2 || err != nil || time.Since(start) > limit {
 			t.Error(n, err, time.Since(start))
 		}
-		s.Close()
 	})
 }
 
@@ -580,8 +559,7 @@ func TestRoom(t *testing.T) {
 		t.Run(end, func(t *testing.T) {
 			inCluster(t, 1, func(t *testing.T, c *cluster) {
 				s, ctx := c.open(), t.Context()
-				m, err := OpenMap[string](ctx, s, "m")
-				must(t, err)
+				m := mapOf[string](t, s, "m")
 				c.Change(func() { c.Outage = true })
 				synctest.Wait()
 				for range 9 {

@@ -49,15 +49,12 @@ func (l *uplink) open(t *testing.T, c *cluster) (*Space, *Map[string]) {
 		nc, err := c.Dial(ctx, network, address)
 		return uplinkConn{nc, l}, err
 	}
-	s, err := Open(t.Context(), "a:1", "test", WithClient(client.WithDialFunc(dial)))
-	must(t, err)
-	t.Cleanup(func() { s.Close() })
-	m, err := OpenMap[string](t.Context(), s, "m")
-	must(t, err)
-	return s, m
+	s := c.openVia("a:1", client.WithDialFunc(dial))
+	return s, mapOf[string](t, s, "m")
 }
 
-// Large updates cross a slow link once. Each link is slower than the one before, so that only a measurement helps.
+// Large updates cross a slow link once, although pings wait behind them. Each link is slower than the one before, so
+// that only a measurement helps.
 func TestLargeUpdatesTravelOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var link uplink

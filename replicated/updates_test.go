@@ -44,7 +44,6 @@ func gather(c *cluster, calls ...func() error) (wait func() []error) {
 func TestSharedOutcomes(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		m, secret := openInts(t, s, "m"), openInts(t, s, "secret")
 		must(t, m.Put(ctx, "gone", 1))
 		c.SetRules("allow read,change space=test")
@@ -86,7 +85,6 @@ func TestSharedOutcomes(t *testing.T) {
 func TestSharedFailover(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		n := s.Counter("n")
 		must(t, second(n.Add(ctx, 1<<20)))
 		brief, cancel := context.WithCancel(ctx)
@@ -115,7 +113,6 @@ func TestSharedFailover(t *testing.T) {
 func TestSharedRead(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
-		defer s.Close()
 		m := openInts(t, s, "m")
 		must(t, m.Put(ctx, "k", 1))
 		c.Change(func() { c.Daemons[0].Silent = true })
@@ -177,8 +174,7 @@ func TestPutAllocations(t *testing.T) {
 func checkPutAllocations[V any](t *testing.T, codec Codec, value V) {
 	t.Helper()
 	s, ctx := newCluster(t, 1).open(WithCodec(codec)), t.Context()
-	m, err := OpenMap[V](ctx, s, "m")
-	must(t, err)
+	m := mapOf[V](t, s, "m")
 	must(t, m.Put(ctx, "k", value))
 	s.mu.Lock()
 	conn := &answering{Conn: s.conn, sent: make(chan struct{}, 1)}
@@ -214,8 +210,7 @@ func (aliasCodec) Unmarshal(data []byte, v any) error { return json.Unmarshal(da
 func TestReuseKeepsCallersBytes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newCluster(t, 1).open(WithCodec(aliasCodec{}))
-		m, err := OpenMap[[]byte](t.Context(), s, "m")
-		must(t, err)
+		m := mapOf[[]byte](t, s, "m")
 		notes, mine := openNotes(t, s), bytes.Repeat([]byte("1"), 300)
 		must(t, m.Put(t.Context(), "k", mine))
 		must(t, errorOf(notes.Do(t.Context(), "hello")))
