@@ -48,14 +48,6 @@ func startDistantRing(t *testing.T, trip time.Duration, isDurable bool) *distant
 	return r
 }
 
-func (r *distantRing) lose(share float64) {
-	r.net.Lock()
-	defer r.net.Unlock()
-	for _, d := range r.daemons {
-		d.Drops = func(from, _ *network.Machine) bool { return from == d.Machine && r.net.Rand.Float64() < share }
-	}
-}
-
 // timePuts returns the mean and the 99th percentile of the latencies at a member, in round trips.
 func (r *distantRing) timePuts(member, count int, pause time.Duration) (mean, p99 float64) {
 	var trips []float64
@@ -98,7 +90,7 @@ func TestDistantPutsUnderLoss(t *testing.T) {
 	for _, isDurable := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			r := startDistantRing(t, 20*time.Millisecond, isDurable)
-			r.lose(0.01)
+			r.inject(lossy(0.01, false, true), r.daemons...)
 			_, p99 := r.timePuts(0, 1500, 0)
 			if p99 > 10 {
 				t.Errorf("on disk %v: the p99 is %.1f round trips, want at most 10", isDurable, p99)

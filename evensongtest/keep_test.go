@@ -97,9 +97,7 @@ func (k *keepTest[V]) readError(err error) error {
 
 func openUsers[V any](t *testing.T, s *replicated.Space) *replicated.Map[V] {
 	m, err := replicated.OpenMap[V](t.Context(), s, "users")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	return m
 }
 

@@ -64,15 +64,15 @@ func (s *keyCountStore) Commit(string) error {
 	return nil
 }
 
-// keysVerdict keeps the failure of a check.
-type keysVerdict struct {
+// failures collects the errors of a test, which then passes.
+type failures struct {
 	testing.TB
 	text string
 }
 
-func (v *keysVerdict) Errorf(format string, args ...any) { v.text += fmt.Sprintf(format, args...) }
+func (v *failures) Errorf(format string, args ...any) { v.text += fmt.Sprintf(format, args...) }
 
-func (v *keysVerdict) want(name string, parts ...string) {
+func (v *failures) want(name string, parts ...string) {
 	v.Helper()
 	lacks := func(part string) bool { return !strings.Contains(v.text, part) }
 	if (v.text == "") != (len(parts) == 0) || slices.ContainsFunc(parts, lacks) {
@@ -99,7 +99,7 @@ func TestCheckKeys(t *testing.T) {
 		"no operation":     {nil, nil, []string{"no operation names a key"}},
 		"no change":        {nil, ops{{Names: "a"}}, []string{"no operation changes a read"}},
 	} {
-		v := &keysVerdict{TB: t}
+		v := &failures{TB: t}
 		CheckKeys(v, func() keyCounts { return keyCounts{} }, func(c keyCounts, key string) any { return c[key] },
 			row.keys, row.operations...)
 		v.want(name, row.want...)
@@ -120,7 +120,7 @@ func readKeyCount(s *keyCountStore, key string) (any, error) {
 }
 
 func TestCheckDiskKeysReportsErrors(t *testing.T) {
-	v := &keysVerdict{TB: t}
+	v := &failures{TB: t}
 	open := func(string) (*keyCountStore, error) { return &keyCountStore{open: keyCounts{}}, nil }
 	good := namingOperation{Counts: "a", Names: "a"}
 	CheckDiskKeys(v, func(string) (*keyCountStore, error) { return nil, io.EOF }, readKeyCount, nil, good)
@@ -150,7 +150,7 @@ type namedCounts struct{}
 func (*namedCounts) Apply(replicated.Moment, namingOperation) int { return 0 }
 
 func TestCheckRecordingComparesKeys(t *testing.T) {
-	v := &keysVerdict{TB: t}
+	v := &failures{TB: t}
 	named := func() *namedCounts { return &namedCounts{} }
 	file := filepath.Join(t.TempDir(), "counts.json")
 	RecordMachine(v, file, named, namingOperation{}, namingOperation{Names: "a b c"})

@@ -27,10 +27,7 @@ func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
 				c.SetBandwidth(d, bits)
 			}
 			s := c.Open("a", "files")
-			m, err := replicated.OpenMap[string](t.Context(), s, "files")
-			if err != nil {
-				t.Fatal(err)
-			}
+			m := openMap[string](t, s, "files")
 			held := keepLock(t, s, "lock")
 			time.Sleep(5 * time.Second)
 			onLink := time.Duration(2*8*size) * time.Second / time.Duration(bits)
@@ -107,10 +104,7 @@ func TestLargeValueLoadsBesideStreamOfChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		s := openNarrow(c, "a", func(string) bool { return true })
-		busy, err := replicated.OpenMap[string](t.Context(), s, "busy")
-		if err != nil {
-			t.Fatal(err)
-		}
+		busy := openMap[string](t, s, "busy")
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		var writers sync.WaitGroup
 		defer writers.Wait()

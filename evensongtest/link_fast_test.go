@@ -3,7 +3,6 @@
 package evensongtest
 
 import (
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -104,11 +103,8 @@ func TestFastLinksForData(t *testing.T) {
 		x.c.inject(x.limit, x.c.daemons...)
 		other := x.c.Open("b1", "other")
 		held := keepLock(t, other, "lock")
-		reader, errReader := replicated.OpenMap[string](t.Context(), other, "settings")
-		m, errWriter := replicated.OpenMap[string](t.Context(), x.c.Open("a1", "files"), "files")
-		if err := errors.Join(errReader, errWriter); err != nil {
-			t.Fatal(err)
-		}
+		reader := openMap[string](t, other, "settings")
+		m := openMap[string](t, x.c.Open("a1", "files"), "files")
 		var puts atomic.Int64
 		value := strings.Repeat("x", bulkBytes)
 		for i := range callers {

@@ -42,7 +42,7 @@ func TestWrongSignatureFails(t *testing.T) {
 		}
 	}
 
-	v := &keysVerdict{TB: t}
+	v := &failures{TB: t}
 	CheckKeys(v, fresh, func(*misversioned, string) any { return 0 }, []string{"a"}, "a")
 	v.want("CheckKeys", want)
 	CheckDiskKeys(v, open, func(misversionedStore, string) (any, error) { return 0, nil }, []string{"a"}, wordOperation{})

@@ -4,7 +4,6 @@ package evensongtest
 
 import (
 	"encoding/gob"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -88,14 +87,6 @@ func (x *frozenTill) Restore(r io.Reader) error {
 	}
 	return gob.NewDecoder(r).Decode(&x.Till)
 }
-
-// failures collects the errors of a test.
-type failures struct {
-	testing.TB
-	text string
-}
-
-func (f *failures) Errorf(format string, a ...any) { f.text += fmt.Sprintf(format, a...) }
 
 func wantRecording[M replicated.Machine[Op, R], Op, R any](t *testing.T, want, file string, fresh func() M,
 	dropped ...string,

@@ -47,10 +47,7 @@ func TestWritesKeepLocks(t *testing.T) {
 			for i := range r.programs {
 				s := c.Open("a", fmt.Sprint("shop", i), replicated.WithLease(time.Second))
 				lock := keepLock(t, s, "job")
-				m, err := replicated.OpenMap[string](t.Context(), s, "m")
-				if err != nil {
-					t.Fatal(err)
-				}
+				m := openMap[string](t, s, "m")
 				programs.Go(func() {
 					<-begin
 					for range r.puts {

@@ -102,7 +102,7 @@ func TestRollCallWithRepeatedStalls(t *testing.T) {
 					m := s.numbers(s.other(victim))
 					s.flap(row[0]*ms, row[1]*ms, victim)
 					took := s.update(m, 5*ms, 20*time.Second)
-					prompt = min(prompt, took.prompt())
+					prompt = min(prompt, took.shareBelow(20*ms))
 					longest = max(longest, took.longest())
 				})
 			}

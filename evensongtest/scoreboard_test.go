@@ -140,20 +140,6 @@ func (x *trial) sample(r *row, got *score, out map[*daemon]*timeOutside) {
 	}
 }
 
-// joinGroup gives a group a member at each daemon.
-func (x *trial) joinGroup() (members []*groupMember) {
-	for _, d := range x.daemons {
-		m := &groupMember{Conn: x.Dial(d.Name)}
-		members = append(members, m)
-		go m.count(x.t)
-	}
-	time.Sleep(10 * time.Millisecond)
-	for _, m := range members {
-		m.views.Store(0)
-	}
-	return members
-}
-
 // repair ends all faults, and waits until the daemons are together.
 func (x *trial) repair() {
 	x.net.Lock()
@@ -184,7 +170,7 @@ func play(t *testing.T, r row, seed uint64) (got score) {
 		var members []*groupMember
 		stop := func() int64 { return 0 }
 		if seed/2%2 == 0 {
-			members = x.joinGroup()
+			members = x.joinGroup(t, 10*time.Millisecond)
 			stop = members[x.sound.Index].sendEvery(t, messageInterval)
 		}
 		out := map[*daemon]*timeOutside{}

@@ -76,15 +76,21 @@ func (l layout) start(t *testing.T, seed uint64, tune func(*node.Config)) *siteT
 
 // join gives a group a member at each daemon, and waits until the timers have adapted.
 func (x *siteTrial) join() {
-	for _, d := range x.daemons {
-		m := &groupMember{Conn: x.Dial(d.Name)}
-		x.members = append(x.members, m)
-		go m.count(x.t)
+	x.members = x.joinGroup(x.t, 10*time.Second+time.Duration(x.seed%100)*37*time.Millisecond)
+}
+
+// joinGroup gives a group a member at each daemon. Their views count after a wait.
+func (c *Cluster) joinGroup(t *testing.T, wait time.Duration) (members []*groupMember) {
+	for _, d := range c.daemons {
+		m := &groupMember{Conn: c.Dial(d.Name)}
+		members = append(members, m)
+		go m.count(t)
 	}
-	time.Sleep(10*time.Second + time.Duration(x.seed%100)*37*time.Millisecond)
-	for _, m := range x.members {
+	time.Sleep(wait)
+	for _, m := range members {
 		m.views.Store(0)
 	}
+	return members
 }
 
 // missedBy returns how many of the sent messages the members lack, in sum. A closed connection does not count.

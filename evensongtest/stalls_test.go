@@ -85,23 +85,13 @@ func (s *stage) flap(length, period time.Duration, daemons ...*daemon) {
 func (s *stage) calm() { s.locked(func() { s.stalled = false }) }
 
 func (s *stage) numbers(at *daemon, opts ...replicated.Option) *replicated.Map[int] {
-	m, err := replicated.OpenMap[int](s.t.Context(), s.Open(at.Name, "s", opts...), "m")
-	if err != nil {
-		s.t.Fatal(err)
-	}
-	return m
+	return openMap[int](s.t, s.Open(at.Name, "s", opts...), "m")
 }
 
 // waits are the times that updates have taken, sorted.
 type waits []time.Duration
 
 func (w waits) longest() time.Duration { return w[len(w)-1] }
-
-// prompt returns the percentage of updates that have ended within 20 ms.
-func (w waits) prompt() float64 {
-	n, _ := slices.BinarySearch(w, 20*ms)
-	return 100 * float64(n) / float64(len(w))
-}
 
 // update begins an update after each interval for some time, and repeats those that fail.
 func (s *stage) update(m *replicated.Map[int], interval, length time.Duration) waits {
@@ -140,9 +130,6 @@ func (s *stage) verdicts() (n int) {
 	return n
 }
 
-func (s *stage) members(d *daemon) (n int) {
-	s.locked(func() { n = len(d.node.Configuration().Members) })
-	return n
-}
+func (s *stage) members(d *daemon) int { return len(configurationAt(d).Members) }
 
 var rollCalls = map[string]membership.RollCall{"auto": membership.RollCallAuto, "off": membership.RollCallOff}

@@ -143,17 +143,9 @@ func TestStreamsRefuseAndReopen(t *testing.T) {
 	})
 }
 
-// errorRecorder keeps the errors of a test, which then passes.
-type errorRecorder struct {
-	testing.TB
-	text string
-}
-
-func (r *errorRecorder) Errorf(format string, args ...any) { r.text = fmt.Sprintf(format, args...) }
-
 func TestStreamsReportMistakes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &errorRecorder{TB: t}
+		r := &failures{TB: t}
 		c := Start(r, "a")
 		c.Streams("a", 4900)
 		for _, row := range []struct {
@@ -161,6 +153,7 @@ func TestStreamsReportMistakes(t *testing.T) {
 			port   int
 			want   string
 		}{{"x", 4900, "no daemon"}, {"a", 0, "from 1"}, {"a", port, "the daemon has"}, {"a", 4900, "in use"}} {
+			r.text = ""
 			s := c.Streams(row.daemon, row.port)
 			_, accept := s.Accept()
 			_, dial := s.Dial(t.Context(), "a:4900")

@@ -272,7 +272,7 @@ func (g *gaps) skip(d time.Duration) {
 
 // update changes a key again and again, and notes each success. While calm is set, it waits for calmInterval.
 func (p *program) update(t *testing.T, key string, calm *atomic.Bool) *gaps {
-	m, g := p.limits(t), &gaps{}
+	m, g := openMap[int](t, p.Space, "limits"), &gaps{}
 	go func() {
 		for i := 0; t.Context().Err() == nil; i++ {
 			if m.Put(t.Context(), key, i) == nil {
@@ -294,7 +294,7 @@ func (p *program) update(t *testing.T, key string, calm *atomic.Bool) *gaps {
 
 // watch notes each change.
 func (p *program) watch(t *testing.T) *gaps {
-	m, g := p.limits(t), &gaps{}
+	m, g := openMap[int](t, p.Space, "limits"), &gaps{}
 	go func() {
 		for range m.Watch(t.Context()) {
 			g.note()
@@ -303,8 +303,10 @@ func (p *program) watch(t *testing.T) *gaps {
 	return g
 }
 
-func (p *program) limits(t *testing.T) *replicated.Map[int] {
-	m, err := replicated.OpenMap[int](t.Context(), p.Space, "limits")
+// openMap opens a map, or ends the test.
+func openMap[V any](t *testing.T, s *replicated.Space, name string) *replicated.Map[V] {
+	t.Helper()
+	m, err := replicated.OpenMap[V](t.Context(), s, name)
 	if err != nil {
 		t.Fatal(err)
 	}
