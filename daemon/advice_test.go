@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"regexp"
 	"strings"
 	"testing"
@@ -66,7 +65,7 @@ func TestAdviceFitsEmbedders(t *testing.T) {
 		var lines lockedLog
 		d := newService(t, "").startWith("a", "ab", func(cfg *Config) {
 			cfg.Voters[1] = name
-			cfg.Logger = slog.New(slog.NewTextHandler(&lines, nil))
+			cfg.Logger = lines.logger()
 		})
 		_, openErr := d.Open(within(t, 10*time.Second), "shop")
 		s := must(d.Status(t.Context()))

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -49,14 +48,7 @@ func (s streamsAt) Addr() net.Addr { return net.TCPAddrFromAddrPort(s.addr) }
 // has with the corresponding flags.
 func TestSameAsServe(t *testing.T) {
 	dir := t.TempDir()
-	file := func(name, text string) string {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		return path
-	}
-	key := file("key", strings.Repeat("01", 31)+"02\n")
+	key := write(t, strings.Repeat("01", 31)+"02\n")
 	rules := "deny join group=secret*\n"
 	bind := netip.MustParseAddrPort("127.0.0.1:4803")
 	tested := map[string]bool{"Name": true, "Bind": true} // by every row
@@ -79,8 +71,8 @@ func TestSameAsServe(t *testing.T) {
 		{"SessionBytes", func(c *Config) { c.SessionBytes = 1 << 20 }, "--client-bytes=1MiB"},
 		{"TLSRequired", func(c *Config) { c.TLSRequired, c.TLS = true, &tls.Config{Certificates: make([]tls.Certificate, 1)} },
 			"--tls-required=true --tls-certificate=c --tls-key=k"},
-		{"AccessRules", func(c *Config) { c.AccessRules = rules }, "--access-rules=" + file("rules", rules)},
-		{"AccessDeny", func(c *Config) { c.AccessDeny = true }, "--access-policy=DENY --access-rules=" + file("none", "")},
+		{"AccessRules", func(c *Config) { c.AccessRules = rules }, "--access-rules=" + write(t, rules)},
+		{"AccessDeny", func(c *Config) { c.AccessDeny = true }, "--access-policy=DENY --access-rules=" + write(t, "")},
 		{"ClusterKey", func(c *Config) { c.ClusterKey = strings.Repeat("01", 31) + "02" }, "--cluster-key-file=" + key},
 		{"ClusterKeyFile", func(c *Config) { c.ClusterKeyFile = key }, "--cluster-key-file=" + key},
 		{"Transport", func(c *Config) { c.Transport = "both" }, "--transport=both"},

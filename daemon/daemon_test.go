@@ -19,7 +19,6 @@ import (
 	"go.uber.org/goleak"
 
 	"evensong/client"
-	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -38,20 +37,12 @@ func cluster(t *testing.T, n int) []*Daemon {
 }
 
 // keyed is cluster with a file that has the cluster's key.
-func keyed(t *testing.T, n int, file string) []*Daemon {
+func keyed(t *testing.T, n int, file string) (ds []*Daemon) {
 	t.Helper()
-	var peers []netip.AddrPort
-	for range n {
-		peers = append(peers, testport.Addr(t))
-	}
-	var ds []*Daemon
-	for i, p := range peers {
-		d := startOnSockets(t.Context(), t, Config{
-			Name: fmt.Sprintf("d%d", i), Cluster: t.Name(), Bind: p, Peers: peers,
-			Listen:   []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
-			StateDir: filepath.Join(t.TempDir(), "state"), ClusterKeyFile: file,
-		})
-		ds = append(ds, d)
+	for _, cfg := range members(t, n, func(c *Config) { c.Voters, c.Listen = nil, []netip.AddrPort{loopback} }) {
+		cfg.Cluster, cfg.ClusterKeyFile = t.Name(), file
+		cfg.StateDir = filepath.Join(t.TempDir(), "state")
+		ds = append(ds, startOnSockets(t.Context(), t, cfg))
 	}
 	return ds
 }
@@ -72,11 +63,7 @@ func TestClusterInOneProcess(t *testing.T) { serveClients(t, cluster(t, 3)) }
 // TestSealedClusterInOneProcess: the same, with encryption. A daemon with another key, or with an invalid key file, is
 // not a member.
 func TestSealedClusterInOneProcess(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(file, []byte(strings.Repeat("01", 31)+"02\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	ds := keyed(t, 3, file)
+	ds := keyed(t, 3, write(t, strings.Repeat("01", 31)+"02\n"))
 	d := startWithDefaultTimers(t.Context(), t, Config{
 		Name: "d9", Cluster: t.Name(), Bind: loopback, Peers: []netip.AddrPort{ds[1].Addr()},
 	})
@@ -221,7 +208,6 @@ func TestEndOfContext(t *testing.T) {
 
 // A peer can be given by the name of its host.
 func TestPeerHosts(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	a := startWithDefaultTimers(t.Context(), t, Config{Name: "a", Bind: loopback})
 	startWithDefaultTimers(t.Context(), t, Config{
 		Name: "b", Bind: loopback, PeerHosts: []string{fmt.Sprintf("localhost:%d", a.Addr().Port())},
@@ -230,7 +216,6 @@ func TestPeerHosts(t *testing.T) {
 }
 
 func TestStartErrors(t *testing.T) {
-	loopback := netip.MustParseAddrPort("127.0.0.1:0")
 	d := startOnSockets(t.Context(), t, Config{Name: "x", Bind: loopback})
 	for _, tc := range []struct {
 		cfg  Config

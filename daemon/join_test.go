@@ -5,7 +5,6 @@ package daemon
 import (
 	"bytes"
 	"errors"
-	"log/slog"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -22,7 +21,7 @@ func (s *service) join(name, peers string, log *lockedLog) *Daemon {
 	return s.startWith(name, peers, func(cfg *Config) {
 		cfg.Voters = nil
 		cfg.Join = true
-		cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
+		cfg.Logger = log.logger()
 	})
 }
 
@@ -114,22 +113,28 @@ func TestWipedFirstMember(t *testing.T) {
 		}
 
 		s.stop("b", "c")
-		a := s.start("a", "a")
-		_, err := a.Open(within(t, 10*time.Second), "shop")
-		wantError(t, err, "does not serve it", "Daemon.Export")
-		var saved bytes.Buffer
-		s.check(a.Export(ctx, &saved, ExportOptions{Stale: true}))
-		if !strings.Contains(saved.String(), "7654321") {
-			t.Errorf("ASIDE: the export is %s", &saved)
-		}
-		s.start("b", "abc")
-		s.start("c", "abc")
-		time.Sleep(3 * time.Second)
-		s.check(a.Recover(ctx, Recovery{From: "b"}))
-		s.add("a", 1, 3)
+		s.recoverSetAside()
 		s.awaitComplete("a")
 		s.wantVoters("b", "abc")
 	})
+}
+
+// recoverSetAside starts a, whose data is set aside. It exports that data, and then gives a the data of b and c.
+func (s *service) recoverSetAside() {
+	t, ctx := s.t, testwait.Context(s.t)
+	a := s.start("a", "a")
+	_, err := a.Open(within(t, 10*time.Second), "shop")
+	wantError(t, err, "does not serve it", "Daemon.Export")
+	var saved bytes.Buffer
+	s.check(a.Export(ctx, &saved, ExportOptions{Stale: true}))
+	if !strings.Contains(saved.String(), "7654321") {
+		t.Errorf("ASIDE: the export is %s", &saved)
+	}
+	s.start("b", "abc")
+	s.start("c", "abc")
+	time.Sleep(3 * time.Second)
+	s.check(a.Recover(ctx, Recovery{From: "b"}))
+	s.add("a", 1, 3)
 }
 
 // A cluster with a list of voters switches to Join in a rolling restart.

@@ -19,7 +19,7 @@ import (
 	"evensong/internal/server/setup"
 )
 
-// write makes a configuration file.
+// write makes a file, with the name of a configuration file.
 func write(t *testing.T, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "spread.conf")

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -71,7 +70,7 @@ func watch(t *testing.T, test func(*watched)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &watched{t: t}
 		w.Daemon = newService(t, "").startWith("a", "a", func(c *Config) {
-			c.Logger = slog.New(slog.NewTextHandler(&w.log, nil))
+			c.Logger = w.log.logger()
 			c.DataLimit = 8 << 20
 		})
 		w.space = must(w.Open(t.Context(), "shop"))

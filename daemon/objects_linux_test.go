@@ -10,13 +10,6 @@ import (
 	"evensong/replicated"
 )
 
-type visits struct{ Count int }
-
-func (v *visits) Apply(_ replicated.Moment, n int) int {
-	v.Count += n
-	return v.Count
-}
-
 // BenchmarkObjects reports the CPU time of one member and its program, for calls of a state machine and of a map.
 func BenchmarkObjects(b *testing.B) {
 	cfg := members(b, 1, func(*Config) {})[0]
@@ -24,9 +17,9 @@ func BenchmarkObjects(b *testing.B) {
 	ctx := b.Context()
 	s, err := startOnSockets(ctx, b, cfg).Open(ctx, "bench", replicated.WithLatest(), replicated.WithBatchedOperations())
 	mustRun(b, err)
-	machine, err := replicated.OpenMachine(ctx, s, "machine", func() *visits { return new(visits) })
+	machine, err := replicated.OpenMachine(ctx, s, "machine", func() *sum { return new(sum) })
 	mustRun(b, err)
-	pages, err := replicated.OpenMap[visits](ctx, s, "pages")
+	pages, err := replicated.OpenMap[sum](ctx, s, "pages")
 	mustRun(b, err)
 	do := func() error {
 		_, err := machine.Do(ctx, 1)
@@ -39,9 +32,9 @@ func BenchmarkObjects(b *testing.B) {
 	}{
 		{"lone-do", 1, do},
 		{"many-do", 64, do},
-		{"lease-read", 1, func() error { return machine.Read(ctx, func(*visits) {}) }},
+		{"lease-read", 1, func() error { return machine.Read(ctx, func(*sum) {}) }},
 		{"update", 1, func() error {
-			_, err := pages.Update(ctx, "k", func(v visits) (visits, error) { return visits{v.Count + 1}, nil })
+			_, err := pages.Update(ctx, "k", func(v sum) (sum, error) { return sum{v.N + 1}, nil })
 			return err
 		}},
 	} {

@@ -306,10 +306,7 @@ func TestMembersUnderLoad(t *testing.T) {
 // A key as text is the same key as in a file. Errors do not repeat it.
 func TestClusterKey(t *testing.T) {
 	key := strings.Repeat("01", 31) + "02"
-	file := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := write(t, key)
 	a := startOnSockets(t.Context(), t, Config{Name: "a", Bind: loopback, ClusterKeyFile: file})
 	startOnSockets(t.Context(), t, Config{
 		Name: "b", Bind: loopback, Peers: []netip.AddrPort{a.Addr()}, ClusterKey: key + "\n" + key[2:] + "03\n",

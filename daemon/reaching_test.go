@@ -77,12 +77,10 @@ func TestRefusedStreamsEndTheWait(t *testing.T) {
 			if name != "stopped" {
 				startWithDefaultTimers(t.Context(), t, all[0])
 			}
-			var log streamLog
+			var log lockedLog
 			all[1].Logger = log.logger()
 			firstMembers(t, startWithDefaultTimers(t.Context(), t, all[1]))
-			log.mu.Lock()
-			defer log.mu.Unlock()
-			if strings.Contains(log.text.String(), "has not reached") {
+			if strings.Contains(log.take(), "has not reached") {
 				t.Error("the daemon has waited until the bound")
 			}
 		})

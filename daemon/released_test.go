@@ -6,13 +6,11 @@ import (
 	"archive/zip"
 	"io/fs"
 	"os"
-	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"evensong/internal/testing/testrelease"
-	"evensong/internal/testing/testwait"
 )
 
 // archivedReleases are the releases whose state directories are in testdata.
@@ -46,21 +44,5 @@ func TestSetAsideByRelease(t *testing.T) { testrelease.Run(t, archivedReleases, 
 
 func setAsideByRelease(t *testing.T, commit string) {
 	captureLog(t)
-	synctest.Test(t, func(t *testing.T) {
-		s := releasedService(t, commit, "aside")
-		ctx := testwait.Context(t)
-		a := s.start("a", "a")
-		_, err := a.Open(within(t, 10*time.Second), "shop")
-		wantError(t, err, "does not serve it")
-		var saved strings.Builder
-		s.check(a.Export(ctx, &saved, ExportOptions{Stale: true}))
-		if !strings.Contains(saved.String(), "7654321") {
-			t.Errorf("ASIDE: the export is %s", &saved)
-		}
-		s.start("b", "abc")
-		s.start("c", "abc")
-		time.Sleep(3 * time.Second)
-		s.check(a.Recover(ctx, Recovery{From: "b"}))
-		s.add("a", 1, 3)
-	})
+	synctest.Test(t, func(t *testing.T) { releasedService(t, commit, "aside").recoverSetAside() })
 }

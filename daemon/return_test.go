@@ -5,7 +5,6 @@ package daemon
 import (
 	"encoding/json"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -52,11 +51,7 @@ func (c *faultyConn) Send(sends []packet.Send) {
 // startFaulty starts voter c of three, with a fault that is off.
 func (s *service) startFaulty(fault history.Kind) *faultyConn {
 	conn := &faultyConn{fault: fault, random: rand.New(rand.NewPCG(1, 1))}
-	cfg := Config{
-		Name: "c", Bind: letterAddr('c'), StateDir: s.t.TempDir(), Voters: []string{"a", "b", "c"},
-		Peers: []netip.AddrPort{letterAddr('a'), letterAddr('b')},
-	}
-	s.members["c"] = startOn(s.t.Context(), s.t, s.rig, cfg, func(c *setup.Config) {
+	s.startWith("c", "abc", func(*Config) {}, func(c *setup.Config) {
 		conn.Conn = c.Conn
 		c.Conn = conn
 	})

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,16 +19,10 @@ import (
 func (s *stores) follow(name string, store *markStore) func() *markObject {
 	d := s.members[name]
 	config := replicated.DiskConfig{ // the result of DiskConfig, without its real socket
-		Name: name, ListMembers: d.host.Control().VoterNames, Streams: s.pipes(name),
+		Name: name, ListMembers: d.host.Control().VoterNames, Streams: s.rig.Streams(name),
 		Dir: filepath.Join(s.dir, "store-"+name), LogBytes: 8 << 10,
 	}
-	space := must(d.Open(s.t.Context(), "main"))
-	opened := make(chan *markObject, 1)
-	go func() {
-		m, _ := replicated.OpenDiskMachine(s.t.Context(), space, "db", store, config)
-		opened <- m
-	}()
-	return sync.OnceValue(func() *markObject { return <-opened })
+	return s.begin(must(d.Open(s.t.Context(), "main")), "db", store, config)
 }
 
 // wantRoster checks the roster and the copies at once.

@@ -5,6 +5,7 @@ package daemon
 import (
 	"context"
 	"log"
+	"log/slog"
 	"net/netip"
 	"path/filepath"
 	"strings"
@@ -47,7 +48,7 @@ func (s *service) start(name, voters string) *Daemon {
 }
 
 // startWith is start with further settings.
-func (s *service) startWith(name, voters string, edit func(*Config)) *Daemon {
+func (s *service) startWith(name, voters string, edit func(*Config), edits ...testrig.Edit) *Daemon {
 	s.stop(name)
 	cfg := Config{Name: name, Bind: letterAddr(name[0]), StateDir: filepath.Join(s.dir, name), MaxProcs: -1}
 	cfg.Voters = strings.Split(voters, "")
@@ -56,7 +57,7 @@ func (s *service) startWith(name, voters string, edit func(*Config)) *Daemon {
 		cfg.Peers = append(cfg.Peers, letterAddr(letter))
 	}
 	edit(&cfg)
-	s.members[name] = startOn(context.Background(), s.t, s.rig, cfg)
+	s.members[name] = startAsGiven(context.Background(), s.t, s.rig, cfg, edits...)
 	return s.members[name]
 }
 
@@ -149,4 +150,16 @@ func (l *lockedLog) take() string {
 	defer l.Unlock()
 	defer l.lines.Reset()
 	return l.lines.String()
+}
+
+func (l *lockedLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+
+// await waits until the log has a text.
+func (l *lockedLog) await(t *testing.T, part string) {
+	t.Helper()
+	testwait.Until(t, func() bool {
+		l.Lock()
+		defer l.Unlock()
+		return strings.Contains(l.lines.String(), part)
+	}, "the log has ", part)
 }

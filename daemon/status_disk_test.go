@@ -4,11 +4,8 @@ package daemon
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"io"
-	"log/slog"
-	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -63,50 +60,12 @@ func (s *markStore) Restore(r io.Reader) error {
 	return err
 }
 
-// pipeStreams connects members in virtual time.
-type pipeStreams struct {
-	name     string
-	all      *sync.Map // by name
-	accepted chan net.Conn
-	closed   context.Context
-	close    context.CancelFunc
-}
-
-func (p *pipeStreams) Addr() net.Addr { return &net.UnixAddr{Name: p.name} }
-
-func (p *pipeStreams) Close() error {
-	p.close()
-	return nil
-}
-
-func (p *pipeStreams) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.accepted:
-		return c, nil
-	case <-p.closed.Done():
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipeStreams) Dial(_ context.Context, address string) (net.Conn, error) {
-	found, _ := p.all.Load(address)
-	peer := found.(*pipeStreams)
-	near, far := net.Pipe()
-	select {
-	case peer.accepted <- far:
-		return near, nil
-	case <-peer.closed.Done():
-		return nil, net.ErrClosed
-	}
-}
-
 type markObject = replicated.DiskObject[string, int]
 
 // stores has the daemons a, b and c, and a store for each. Separate daemons know nothing about their programs.
 type stores struct {
 	*service
 	areSeparate bool
-	streams     sync.Map
 	log         lockedLog
 }
 
@@ -126,13 +85,7 @@ func eachKindOfDaemon(t *testing.T, test func(*stores)) {
 }
 
 func (s *stores) restart(name string) {
-	s.stop(name)
-	cfg := Config{Name: name, Bind: letterAddr(name[0]), StateDir: filepath.Join(s.dir, name), Voters: trioNames}
-	cfg.Logger = slog.New(slog.NewTextHandler(&s.log, nil))
-	for _, peer := range trioNames {
-		cfg.Peers = append(cfg.Peers, letterAddr(peer[0]))
-	}
-	s.members[name] = startOn(context.Background(), s.t, s.rig, cfg, func(c *setup.Config) {
+	s.startWith(name, "abc", func(c *Config) { c.Logger = s.log.logger() }, func(c *setup.Config) {
 		c.BesideProgram = !s.areSeparate
 	})
 }
@@ -148,21 +101,19 @@ func (s *stores) space(name string) *replicated.Space {
 	return space
 }
 
-func (s *stores) pipes(name string) *pipeStreams {
-	p := &pipeStreams{name: name, all: &s.streams, accepted: make(chan net.Conn)}
-	p.closed, p.close = context.WithCancel(context.Background())
-	s.streams.Store(name, p)
-	return p
-}
-
 // open begins to open a member's store. The result waits for the end of that.
 func (s *stores) open(name string, store *markStore) func() *markObject {
-	config := replicated.DiskConfig{Name: name, Members: trioNames, Streams: s.pipes(name), LogBytes: 8 << 10}
+	config := replicated.DiskConfig{Name: name, Members: trioNames, Streams: s.rig.Streams(name), LogBytes: 8 << 10}
 	config.Dir = filepath.Join(s.dir, "store-"+name)
-	space := s.space(name)
+	return s.begin(s.space(name), "private", store, config)
+}
+
+// begin calls OpenDiskMachine in the background. The result waits for its end.
+func (s *stores) begin(space *replicated.Space, machine string, store *markStore, config replicated.DiskConfig,
+) func() *markObject {
 	opened := make(chan *markObject, 1)
 	go func() {
-		m, _ := replicated.OpenDiskMachine(s.t.Context(), space, "private", store, config)
+		m, _ := replicated.OpenDiskMachine(s.t.Context(), space, machine, store, config)
 		opened <- m
 	}()
 	return sync.OnceValue(func() *markObject { return <-opened })

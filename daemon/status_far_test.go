@@ -4,31 +4,13 @@ package daemon
 
 import (
 	"net/netip"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/packet"
-	"evensong/internal/server/setup"
-	"evensong/internal/server/transport"
 	"evensong/internal/testing/testrig"
 )
-
-// delayedConn delays all that a daemon sends.
-type delayedConn struct {
-	transport.Conn
-	delay time.Duration
-}
-
-func (c delayedConn) Send(sends []packet.Send) {
-	sends = slices.Clone(sends)
-	for i, s := range sends {
-		sends[i].To, sends[i].Bytes = slices.Clone(s.To), slices.Clone(s.Bytes)
-	}
-	time.AfterFunc(c.delay, func() { c.Conn.Send(sends) })
-}
 
 // The voters are a, b and c. A round trip takes the delays of both ends.
 func TestFarNonVoterIsProblem(t *testing.T) {
@@ -55,11 +37,9 @@ func TestFarNonVoterIsProblem(t *testing.T) {
 					if name == "reader" {
 						cfg.Voters, cfg.Join = nil, true
 					}
-					members[name] = startOn(t.Context(), t, rig, cfg, func(c *setup.Config) {
-						if delay := row.delays[name]; delay > 0 {
-							c.Conn = delayedConn{c.Conn, delay}
-						}
-					})
+					h := rig.Host(cfg.Bind)
+					h.Locked(func() { h.Out.Delay = row.delays[name] })
+					members[name] = startOn(t.Context(), t, rig, cfg)
 				}
 				time.Sleep(15 * time.Second)
 				for name, d := range members {

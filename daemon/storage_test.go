@@ -6,13 +6,11 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -20,24 +18,21 @@ import (
 // startStored starts or restarts a member of the voters a, b and c. Its storage is d for a disk, m for memory, or - for
 // neither.
 func (s *service) startStored(name string, storage byte) {
-	s.stop(name)
-	cfg := Config{Name: name, Bind: letterAddr(name[0]), Voters: []string{"a", "b", "c"}, MaxProcs: -1}
-	if name == "x" {
-		cfg.Voters, cfg.Join = nil, true
-	}
-	for _, letter := range []byte("abcx") {
-		cfg.Peers = append(cfg.Peers, letterAddr(letter))
-	}
-	cfg.DataInMemory = storage == 'm'
-	if storage == 'd' {
-		cfg.StateDir = filepath.Join(s.dir, name)
-	}
-	s.members[name] = startAsGiven(context.Background(), s.t, s.rig, cfg)
+	s.startWith(name, "abc", func(cfg *Config) {
+		if name == "x" {
+			cfg.Voters, cfg.Join = nil, true
+		}
+		cfg.DataInMemory = storage == 'm'
+		if storage != 'd' {
+			cfg.StateDir = ""
+		}
+	})
 }
 
 // newStored starts the voters a, b and c with their storage, and x, which has neither a vote nor storage.
 func newStored(t *testing.T, storage string) *service {
-	s := &service{t: t, rig: testrig.New(t), dir: t.TempDir(), members: map[string]*Daemon{}}
+	s := newService(t, "")
+	s.morePeers = "x"
 	for i, name := range []string{"a", "b", "c", "x"} {
 		s.startStored(name, (storage + "-")[i])
 	}

@@ -4,63 +4,27 @@ package daemon
 
 import (
 	"fmt"
-	"log/slog"
-	"os"
-	"path/filepath"
-	"strings"
-	"sync"
 	"testing"
 
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testport"
-	"evensong/internal/testing/testrig"
-	"evensong/internal/testing/testwait"
 )
-
-// streamLog collects the log of a daemon.
-type streamLog struct {
-	mu   sync.Mutex
-	text strings.Builder
-}
-
-func (l *streamLog) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *streamLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
-
-func (l *streamLog) await(t *testing.T, part string) {
-	t.Helper()
-	testwait.Until(t, func() bool {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		return strings.Contains(l.text.String(), part)
-	}, "the log has ", part)
-}
 
 // TestBadRenewalIsRefused: open streams would hide a certificate that the others refuse, until one of them restarts.
 func TestBadRenewalIsRefused(t *testing.T) {
 	dir, authority := t.TempDir(), testcert.New(t)
 	cert, key := authority.Sign(nil).Files(t, dir, "peer")
 	at := testport.Addr(t)
-	path := filepath.Join(dir, "evensong.conf")
 	text := fmt.Sprintf("Spread_Segment unicast:%d { a 127.0.0.1 }\nTransport = tcp\nRuntimeDir = %q\n"+
 		"PeerCA = %q\nPeerCertificate = %q\nPeerKey = %q\nPeerName = localhost\n", at.Port(), dir, authority.File(dir), cert, key)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	cfg, err := Load(path)
+	cfg, err := Load(write(t, text))
 	if err != nil {
 		t.Fatal(err)
 	}
-	var log streamLog
+	var log lockedLog
 	cfg.Name, cfg.Logger = "a", log.logger()
 	cfg.Unix = []string{}
-	rig := testrig.OnSockets(t)
-	rig.TokenTimeout = 0
-	d := startOn(t.Context(), t, rig, cfg)
+	d := startWithDefaultTimers(t.Context(), t, cfg)
 	testcert.New(t).Sign(nil).Files(t, dir, "peer")
 	log.await(t, "keeps the old certificates")
 	if found := d.host.Port().Probe(t.Context(), at); found.Announced != at { // the answer follows the handshake of TLS
@@ -73,7 +37,7 @@ func TestBadRenewalIsRefused(t *testing.T) {
 // TestDaemonOnUDPNamesTheCause: its log must not only blame a client.
 func TestDaemonOnUDPNamesTheCause(t *testing.T) {
 	onBothLoops(t, func(t *testing.T, start func(Config) *Daemon) {
-		var log streamLog
+		var log lockedLog
 		cfgs := members(t, 2, func(c *Config) { c.Voters = nil })
 		cfgs[0].Logger, cfgs[1].Transport = log.logger(), "tcp"
 		start(cfgs[0])

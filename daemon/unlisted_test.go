@@ -44,13 +44,6 @@ func awaitProblem(t *testing.T, d *Daemon, parts ...string) {
 	}, d.Name(), " reports ", parts)
 }
 
-func awaitMembers(t *testing.T, d *Daemon, names string) {
-	t.Helper()
-	testwait.Until(t, func() bool {
-		return strings.Join(must(d.Members(t.Context())), "") == names
-	}, "LISTED: ", d.Name(), " has the members ", names)
-}
-
 // A cluster grows from one member, whose settings name the second one only for a while.
 func TestUnlistedMemberGetsNothing(t *testing.T) {
 	captureLog(t)
@@ -127,10 +120,10 @@ func TestOnlyListedMembersJoinOnStreams(t *testing.T) {
 	a := start("a", "p", "a")
 	x := start("x", "a", "x")
 	start("b", "a", "bp") // a knows it by the address of its proxy
-	awaitMembers(t, a, "ab")
+	waitMembers(t, a, "a", "b")
 	awaitProblem(t, a, "no member lists: x at")
 	awaitProblem(t, x, "not listed at a")
-	awaitMembers(t, x, "x")
+	waitMembers(t, x, "x")
 	testwait.Until(t, func() bool {
 		return strings.Contains(must(x.Status(t.Context())).Reason, "not listed at a")
 	}, "the data of x, which has no voters, names the refusal")

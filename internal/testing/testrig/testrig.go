@@ -16,6 +16,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
+	"evensong/internal/sim/network"
 	"evensong/internal/sim/rig"
 	"evensong/internal/testing/testwait"
 )
@@ -111,6 +112,19 @@ func (r *Rig) apply(c *setup.Config, edits []Edit) {
 
 // Host returns the host in virtual time whose daemon binds an address, so that a test can give it faults.
 func (r *Rig) Host(at netip.AddrPort) *rig.Host { return r.Virtual.Host(at.String(), at) }
+
+// Streams opens a port for a program in virtual time, on a host that has this name and no daemon. It takes the first
+// free port, so a program that has closed its port gets the same address again.
+func (r *Rig) Streams(name string) *network.Listener {
+	h := r.Virtual.Host(name, netip.AddrPortFrom(netip.IPv6Loopback().WithZone(name), 0)) // an address of its own
+	h.Net.Lock()
+	defer h.Net.Unlock()
+	for port := uint16(1); ; port++ {
+		if l, err := h.Listen(port); err == nil {
+			return l
+		}
+	}
+}
 
 // attach puts a daemon on the host with its address. Port 0 selects a free port.
 func (r *Rig) attach(c *setup.Config) {
