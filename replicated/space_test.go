@@ -531,7 +531,7 @@ func TestForbidden(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		n := s.Counter("n")
-		must(t, errorOf(n.Add(ctx, 1)))
+		must(t, second(n.Add(ctx, 1)))
 		c.SetRights(true, false)
 		c.SetDelay(time.Millisecond)
 		time.Sleep(time.Second)

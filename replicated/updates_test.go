@@ -213,7 +213,7 @@ func TestReuseKeepsCallersBytes(t *testing.T) {
 		m := mapOf[[]byte](t, s, "m")
 		notes, mine := openNotes(t, s), bytes.Repeat([]byte("1"), 300)
 		must(t, m.Put(t.Context(), "k", mine))
-		must(t, errorOf(notes.Do(t.Context(), "hello")))
+		must(t, second(notes.Do(t.Context(), "hello")))
 		if bytes.Count(mine, []byte("1")) != len(mine) {
 			t.Errorf("Do has changed the caller's bytes: %q", mine)
 		}
@@ -226,7 +226,7 @@ func TestAnswerSkipped(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		n := s.Counter("n")
-		must(t, errorOf(n.Add(t.Context(), 1)))
+		must(t, second(n.Add(t.Context(), 1)))
 		registered := s.client
 		errs := make(chan error)
 		add := func() {

@@ -108,6 +108,16 @@ func openMachine[M machine[Op, R], Op, R any](ctx context.Context, s *space, nam
 	return &object[M, Op, R]{o, machines.ProbeOf[M, Op, R](s.inside, name), s}, err
 }
 
+// mustOpen is openMachine for a state machine that must open.
+func mustOpen[M machine[Op, R], Op, R any](t *testing.T, s *space, name string, fresh func() M) *object[M, Op, R] {
+	t.Helper()
+	o, err := openMachine(t.Context(), s, name, fresh)
+	if err != nil {
+		t.Fatalf("LOST: %v", err)
+	}
+	return o
+}
+
 func (o *object[M, Op, R]) state() (m M) {
 	o.Peek(func(state M) { m = state })
 	return m

@@ -29,6 +29,16 @@ func (x *total) Apply(_ Moment, n int) int {
 
 func newTotal() *total { return new(total) }
 
+// replayOf returns the replay of the program "me", at the start of a log.
+func replayOf[M appliable[Op, R], Op, R any](t *testing.T, fresh func() M) *replay {
+	t.Helper()
+	rules, err := newRules(statecodec.JSON{}, typeOf(fresh))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return newReplay(rules, "me", 0, 1, DefaultLimits())
+}
+
 // A trimmed range takes its answers with it.
 func TestAnswersTrimmed(t *testing.T) {
 	a := &answers{got: map[string][]byte{}}
@@ -44,11 +54,7 @@ func TestAnswersTrimmed(t *testing.T) {
 // A copy that has restored a later snapshot says that it cannot answer. Questions after the snapshot reach it as
 // usual.
 func TestAskMissed(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newReplay(rules, "me", 0, 1, DefaultLimits())
+	r := replayOf(t, newDiary)
 	apply := func(e logEntry) effects {
 		t.Helper()
 		fx, err := r.apply(&e)
@@ -89,13 +95,13 @@ func TestAskMissed(t *testing.T) {
 
 // A copy that has dropped its oldest results still compares whole batches.
 func TestManyBatchesUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newTotal))
-	r := newReplay(rules, "me", 0, 1, DefaultLimits())
+	r := replayOf(t, newTotal)
 	e := update.Envelope{Number: 1}
 	for range 7 {
 		e.Add(0, []byte("1"))
 	}
 	sums := []uint32{0}
+	var err error
 	for err == nil && r.recent[0].at == 0 {
 		_, err = r.apply(&logEntry{at: r.at + 1, value: e.Append(nil)})
 		sums = append(sums, r.sum)

@@ -9,7 +9,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -122,49 +121,16 @@ func (p *tape) Restore(r io.Reader) error {
 	return err
 }
 
-// pipes are Streams in memory.
-type pipes struct {
-	address string
-	all     *sync.Map
-	conns   chan net.Conn
-	closed  chan struct{}
-}
-
-func (p *pipes) Addr() net.Addr { return &net.UnixAddr{Name: p.address} }
-func (p *pipes) Close() error   { close(p.closed); return nil }
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.conns:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Dial(ctx context.Context, address string) (net.Conn, error) {
-	to, _ := p.all.Load(address)
-	here, there := net.Pipe()
-	select {
-	case to.(*pipes).conns <- there:
-		return here, nil
-	case <-to.(*pipes).closed:
-		return nil, net.ErrClosed
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
 // A studio has one daemon in virtual time, and the members a, b and c of a disk machine.
 type studio struct {
 	*testing.T
-	daemon    *daemon.Daemon
-	operator  *replicated.Space
-	dir       string
-	listeners sync.Map
-	machine   string
-	logBytes  int
-	options   []replicated.Option
+	daemon   *daemon.Daemon
+	operator *replicated.Space
+	dir      string
+	fixture  *testdaemon.Fixture
+	machine  string
+	logBytes int
+	options  []replicated.Option
 }
 
 func inStudio(t *testing.T, cfg daemon.Config, test func(*studio)) {
@@ -174,10 +140,10 @@ func inStudio(t *testing.T, cfg daemon.Config, test func(*studio)) {
 // inStudioAt is inStudio with a directory that may have the files of the daemon and the members.
 func inStudioAt(t *testing.T, dir string, cfg daemon.Config, test func(*studio)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &studio{T: t, dir: dir, machine: "tape", logBytes: 4 << 10}
+		s := &studio{T: t, dir: dir, machine: "tape", logBytes: 4 << 10, fixture: testdaemon.New(t)}
 		cfg.StateDir, cfg.Voters = filepath.Join(s.dir, "daemon"), []string{"d"}
 		cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
-		s.daemon = testdaemon.New(t).Start(cfg)
+		s.daemon = s.fixture.Start(cfg)
 		s.operator = s.space()
 		test(s)
 	})
@@ -215,9 +181,7 @@ func (s *studio) space() *replicated.Space {
 }
 
 func (s *studio) config(name, address string) replicated.DiskConfig {
-	p := &pipes{address + s.machine, &s.listeners, make(chan net.Conn), make(chan struct{})}
-	s.listeners.Store(p.address, p)
-	return replicated.DiskConfig{Name: name, Members: []string{"a", "b", "c"}, Streams: p,
+	return replicated.DiskConfig{Name: name, Members: []string{"a", "b", "c"}, Streams: s.fixture.Streams(address),
 		Dir: filepath.Join(s.dir, name), LogBytes: s.logBytes}
 }
 

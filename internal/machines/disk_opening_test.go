@@ -242,14 +242,10 @@ func TestDiskCountsStoreOnce(t *testing.T) {
 	})
 }
 
-type tally struct{ N int }
-
-func (c *tally) Apply(_ replicated.Moment, n int) int { c.N += n; return c.N }
-
 func TestDiskAndMemoryRefuseEachOther(t *testing.T) {
 	inStudio(t, daemon.Config{}, func(s *studio) {
 		s.openAll()
-		fresh := func() *tally { return &tally{} }
+		fresh := zero[plainSum]
 		_, err := replicated.OpenMachine(s.Context(), s.space(), "tape", fresh)
 		s.wantError(err, "open it with OpenDiskMachine")
 		s.machine = "tally"
@@ -286,8 +282,8 @@ func TestDiskChecksConfiguration(t *testing.T) {
 
 func TestDiskNeedsDurableVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &studio{T: t, dir: t.TempDir(), machine: "tape"}
-		s.daemon = testdaemon.New(t).Start(daemon.Config{Voters: []string{"d"}})
+		s := &studio{T: t, dir: t.TempDir(), machine: "tape", fixture: testdaemon.New(t)}
+		s.daemon = s.fixture.Start(daemon.Config{Voters: []string{"d"}})
 		s.wantError(s.begin("a", &tape{}).outcome(), "set StateDir")
 	})
 }

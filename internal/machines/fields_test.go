@@ -217,8 +217,7 @@ func TestRenamedField(t *testing.T) {
 
 		refuse(t, c, "KEPT", zero[withCharges])
 		s, cable := c.openOverCable(replicated.WithDroppedFields("withCharges.Fees"))
-		alone, err := openMachine(t.Context(), s, "service", zero[withCharges])
-		c.Check(err)
+		alone := mustOpen(t, s, "service", zero[withCharges])
 		old = start(c, zero[withFees])
 		cable.Pull()
 		addPages(t, old, 20)

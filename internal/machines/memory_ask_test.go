@@ -26,7 +26,7 @@ func TestAsk(t *testing.T) {
 		a, b, gone := openNotes(t, c.open()), openNotes(t, c.open()), openNotes(t, leaves)
 		synctest.Wait() // Ask divides the work among the programs that its own copy knows
 		for i := range 30 {
-			must(t, errorOf(a.Do(t.Context(), note{Text: fmt.Sprint(i)})))
+			perform(t, a, note{Text: fmt.Sprint(i)})
 		}
 		ask := func(ctx context.Context, want string) {
 			t.Helper()

@@ -91,11 +91,7 @@ func (f *albumFaults) newFrozen() *frozenAlbum {
 
 func openAlbum[M machine[string, int]](t *testing.T, s *space, fresh func() M) *object[M, string, int] {
 	t.Helper()
-	o, err := openMachine(t.Context(), s, "album", fresh)
-	if err != nil {
-		t.Fatalf("LOST: %v", err)
-	}
-	return o
+	return mustOpen(t, s, "album", fresh)
 }
 
 // page is a sixteenth of minLog.

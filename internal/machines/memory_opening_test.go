@@ -152,8 +152,7 @@ func TestChangedApply(t *testing.T) {
 func endAfter[M machine[Op, R], Op, R any](t *testing.T, c *cluster, crashes bool, fresh func() M, operations ...Op) {
 	t.Helper()
 	s, cable := c.openOverCable()
-	o, err := openMachine(t.Context(), s, "service", fresh)
-	c.Check(err)
+	o := mustOpen(t, s, "service", fresh)
 	perform(t, o, operations...)
 	if crashes {
 		time.Sleep(time.Second)
@@ -229,8 +228,7 @@ func TestResultTypeAfterDeploy(t *testing.T) {
 func TestChangedApplyAlone(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, cable := c.openOverCable()
-		old, err := openMachine(t.Context(), s, "service", drifting(0))
-		c.Check(err)
+		old := mustOpen(t, s, "service", drifting(0))
 		perform(t, old, 1, 13)
 		cable.Pull()
 		time.Sleep(time.Minute)

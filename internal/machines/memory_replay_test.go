@@ -361,11 +361,7 @@ func TestForeignEntries(t *testing.T) {
 	if len(q.waiting) != 1 || q.waiting[0].key != endKey {
 		t.Errorf("%d entries wait", len(q.waiting))
 	}
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newReplay(rules, "me", 0, 1, DefaultLimits())
+	r := replayOf(t, newDiary)
 	stored := &snapshot{info: update.SnapshotInfo{Position: 50}, pieces: [][]byte{[]byte(`{"Lines":[]}`)}}
 	if err := r.restore(stored); err != nil {
 		t.Fatal(err)
@@ -382,11 +378,7 @@ func TestForeignEntries(t *testing.T) {
 // Programs can have more operations under way than a copy keeps results. After them, the copies agree again. No
 // snapshot becomes valid without that.
 func TestManyUnderWay(t *testing.T) {
-	rules, err := newRules(statecodec.JSON{}, typeOf(newDiary))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newReplay(rules, "me", 0, 1, DefaultLimits())
+	r := replayOf(t, newDiary)
 	at := uint64(0)
 	apply := func(e update.Envelope) {
 		t.Helper()

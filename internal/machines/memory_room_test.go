@@ -40,8 +40,7 @@ func (b *bulk) Restore(r io.Reader) error {
 // openBulk returns a function that performs an operation of 512 KiB.
 func openBulk(t *testing.T, s *space, size int, refuses *atomic.Bool) func() error {
 	t.Helper()
-	o, err := openMachine(t.Context(), s, "bulk", func() *bulk { return &bulk{next: size, refuses: refuses} })
-	must(t, err)
+	o := mustOpen(t, s, "bulk", func() *bulk { return &bulk{next: size, refuses: refuses} })
 	operation := make([]byte, 384<<10) // base64 adds a third
 	return func() error {
 		_, err := o.Do(t.Context(), operation)
@@ -113,11 +112,10 @@ func TestSnapshotsFollowTime(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.limits = machines.DefaultLimits()
-		o, err := openMachine(t.Context(), c.open(), "tally", func() *lengths { return &lengths{} })
-		must(t, err)
+		o := mustOpen(t, c.open(), "tally", func() *lengths { return &lengths{} })
 		write := func(bytes int, pause time.Duration) (snapshots, longest int) {
 			for base := o.Usage().Base; bytes > 0; bytes -= minLog / 4 {
-				must(t, errorOf(o.Do(t.Context(), strings.Repeat("x", minLog/4))))
+				perform(t, o, strings.Repeat("x", minLog/4))
 				time.Sleep(pause)
 				u := o.Usage()
 				if u.Base != base {

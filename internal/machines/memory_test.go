@@ -79,11 +79,7 @@ func (n *notes) Answer(share Share, word string) int {
 
 func openNotes(t *testing.T, s *space) *object[*notes, note, int] {
 	t.Helper()
-	o, err := openMachine(t.Context(), s, "notes", newNotes)
-	if err != nil {
-		t.Fatalf("LOST: %v", err)
-	}
-	return o
+	return mustOpen(t, s, "notes", newNotes)
 }
 
 func (c *cluster) length(t *testing.T, o *object[*notes, note, int]) (n int) {
@@ -164,7 +160,7 @@ func TestMachineDeadWriter(t *testing.T) {
 		done := 0
 		first := c.Len("notes" + update.SnapshotSuffix)
 		for ; !a.IsStoring(); done++ {
-			must(t, errorOf(a.Do(t.Context(), long)))
+			perform(t, a, long)
 			synctest.Wait()
 		}
 		for c.Len("notes"+update.SnapshotSuffix) == first {
@@ -181,7 +177,7 @@ func TestMachineDeadWriter(t *testing.T) {
 		}
 		for range 150 {
 			time.Sleep(50 * time.Millisecond)
-			must(t, errorOf(b.Do(t.Context(), long)))
+			perform(t, b, long)
 			done++
 		}
 		time.Sleep(10 * time.Second)
@@ -203,7 +199,7 @@ func TestMachineAway(t *testing.T) {
 		for round := range 3 {
 			c.Cut(0)
 			for range 60 {
-				must(t, errorOf(b.Do(t.Context(), note{Text: long})))
+				perform(t, b, note{Text: long})
 			}
 			time.Sleep(time.Duration(round) * 5 * time.Second)
 			if n := c.length(t, a); n != 60*(round+1) {
@@ -224,8 +220,7 @@ func TestMachineFresh(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		for begin := range 3 {
 			s := c.open()
-			o, err := openMachine(t.Context(), s, "sum", func() *plainSum { return &plainSum{Sum: 100 * (begin + 1)} })
-			must(t, err)
+			o := mustOpen(t, s, "sum", func() *plainSum { return &plainSum{Sum: 100 * (begin + 1)} })
 			if n, err := o.Do(t.Context(), 1); n != 101+begin || err != nil {
 				t.Errorf("program %d: %d, %v", begin, n, err)
 			}
@@ -244,9 +239,8 @@ func TestMachinePanic(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		o := openNotes(t, s)
-		_, err := o.Do(t.Context(), note{Text: "a"})
-		must(t, err)
-		_, err = o.Do(t.Context(), note{Text: "b", Fail: true})
+		perform(t, o, note{Text: "a"})
+		_, err := o.Do(t.Context(), note{Text: "b", Fail: true})
 		for _, part := range []string{`"Text":"b"`, "memory_test.go", "out of range", "; fix Apply"} {
 			if !errors.Is(err, ErrUnknown) || !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), part) {
 				t.Errorf("%v: lacks %s", err, part)
@@ -303,7 +297,7 @@ func TestDeleteMachine(t *testing.T) {
 			other, cable := c.openOverCable()
 			a, b := openNotes(t, s), openNotes(t, other)
 			for range 60 {
-				must(t, errorOf(b.Do(t.Context(), note{Text: strings.Repeat("x", size)})))
+				perform(t, b, note{Text: strings.Repeat("x", size)})
 			}
 			cable.Pull()
 			late := make(chan error)
@@ -349,7 +343,7 @@ func TestMachineDiffers(t *testing.T) {
 		synctest.Wait()
 		a.state().broken = true
 		for range 3 {
-			must(t, errorOf(b.Do(t.Context(), note{Text: "second"})))
+			perform(t, b, note{Text: "second"})
 		}
 		synctest.Wait()
 		_, err := a.Do(t.Context(), note{})
@@ -386,14 +380,12 @@ func (d *drift) Restore(r io.Reader) error  { _, err := fmt.Fscan(r, &d.Sum); re
 func TestMachineAgrees(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		open := func(s *space, wrong int) *object[*drift, int, int] {
-			o, err := openMachine(t.Context(), s, "drift", func() *drift { return &drift{wrong: wrong} })
-			must(t, err)
-			return o
+			return mustOpen(t, s, "drift", drifting(wrong))
 		}
 		s := c.open()
 		a, b := open(s, 1), open(c.open(), 0)
 		for _, n := range []int{1, 13, 2} {
-			must(t, errorOf(b.Do(t.Context(), n)))
+			perform(t, b, n)
 		}
 		synctest.Wait()
 		if err := a.Read(t.Context(), func(*drift) {}); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "(13)") {
@@ -429,26 +421,21 @@ func (r *ruled) Restore(in io.Reader) error { _, err := fmt.Fscan(in, &r.Sum); r
 // New rules come into force when all programs know them. An older program cannot come back then.
 func TestMachineVersion(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		open := func(s *space, version int) (*object[*ruled, int, int], error) {
-			return openMachine(t.Context(), s, "ruled", func() *ruled { return &ruled{version: version} })
-		}
 		do := func(o *object[*ruled, int, int], want int) {
 			t.Helper()
 			if n, err := o.Do(t.Context(), 1); n != want || err != nil {
 				t.Errorf("VERSION: %d, %v, want %d", n, err, want)
 			}
 		}
-		one, two := c.open(), c.open()
-		a, err := open(one, 0)
-		must(t, err)
-		b, err := open(two, 1)
-		must(t, err)
+		a, errA := c.openRuled(0)
+		b, errB := c.openRuled(1)
+		c.Check(errA, errB)
 		do(a, 1)
 		do(b, 2)
-		one.Close()
+		a.space.Close()
 		synctest.Wait()
 		do(b, 4)
-		if _, err := open(c.open(), 0); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "update it") {
+		if _, err := c.openRuled(0); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "update it") {
 			t.Error(err)
 		}
 	})
@@ -521,17 +508,16 @@ func newStock(onShelf, empty bool) func() *stock {
 func TestRestoreKeeps(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		first := c.open()
-		o, err := openMachine(t.Context(), first, "stock", newStock(false, true))
-		must(t, err)
+		o := mustOpen(t, first, "stock", newStock(false, true))
 		long := strings.Repeat("x", 60<<10)
 		for _, sold := range append(slices.Repeat([]string{long}, 30), "pear") {
-			must(t, errorOf(o.Do(t.Context(), sold)))
+			perform(t, o, sold)
 		}
 		for range 30 {
-			must(t, errorOf(o.Do(t.Context(), long)))
+			perform(t, o, long)
 		}
 		synctest.Wait()
-		_, err = openMachine(t.Context(), c.open(), "stock", newStock(true, true))
+		_, err := openMachine(t.Context(), c.open(), "stock", newStock(true, true))
 		if !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "let Restore replace the whole state") {
 			t.Errorf("a copy that kept an entry: %v", err)
 		}

@@ -24,8 +24,7 @@ func waitForNotes(t *testing.T, o *object[*notes, note, int], texts int) <-chan 
 func addNotes(t *testing.T, o *object[*notes, note, int], n int, text string) {
 	t.Helper()
 	for range n {
-		_, err := o.Do(t.Context(), note{Text: text})
-		must(t, err)
+		perform(t, o, note{Text: text})
 	}
 	synctest.Wait()
 }

@@ -28,12 +28,7 @@ func (*oracle) Answer(_ Share, name string) any { return oracleValues[name] }
 func TestResultsKeepContent(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		ctx := t.Context()
-		fresh := func() *oracle { return &oracle{} }
-		a, errA := openMachine(ctx, c.open(), "oracle", fresh)
-		b, errB := openMachine(ctx, c.open(), "oracle", fresh)
-		if errA != nil || errB != nil {
-			t.Fatal(errA, errB)
-		}
+		a, b := start(c, zero[oracle]), start(c, zero[oracle])
 		for _, o := range []*object[*oracle, string, any]{a, b, a} {
 			_, err := o.Do(ctx, "func")
 			if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), "it took effect") {
