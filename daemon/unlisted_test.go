@@ -117,10 +117,12 @@ func TestOnlyListedMembersJoinOnStreams(t *testing.T) {
 		cfg = Config{Name: name, Peers: cfg.Peers, Streams: tunnel{l, cfg.Bind, &routes}}
 		return startWithDefaultTimers(t.Context(), t, cfg)
 	}
-	a := start("a", "p", "a")
+	start("b", "a", "bp") // a knows it by the address of its proxy, and reaches it at the first try
+	a := start("a", "pq", "a")
 	x := start("x", "a", "x")
-	start("b", "a", "bp") // a knows it by the address of its proxy
 	waitMembers(t, a, "a", "b")
+	start("c", "a", "cq") // the first dials of this proxy have failed
+	waitMembers(t, a, "a", "b", "c")
 	awaitProblem(t, a, "no member lists: x at")
 	awaitProblem(t, x, "not listed at a")
 	waitMembers(t, x, "x")

@@ -59,10 +59,11 @@ func (h *Host) openStreams(l loop) error {
 		Report: func(to netip.AddrPort, failure *streams.Error) {
 			c.mail.post(func() {
 				c.noteStream(to, failure)
-				c.reportDial(to, failure)
+				c.reportRefusal(to, failure)
 			})
 		},
-		Stats: c.stats.Transport,
+		Reached: func(to, announced netip.AddrPort) { c.mail.post(func() { c.reportAlias(to, announced) }) },
+		Stats:   c.stats.Transport,
 	})
 	return l.pollStreams()
 }
@@ -83,20 +84,17 @@ func (c *core) noteStream(to netip.AddrPort, failure *streams.Error) {
 	}
 }
 
-// reportDial tells the machine the result of a dial, so that it knows the daemon at an address, and does not wait for
-// an address in vain when it starts.
-func (c *core) reportDial(to netip.AddrPort, failure *streams.Error) {
-	m, isNode := c.m.(*node.Machine)
-	switch {
-	case !isNode:
-	case failure == nil:
-		for _, s := range c.ring.States() {
-			if s.To == to {
-				m.ObserveAlias(to, s.Announced)
-			}
-		}
-	case failure.IsRefusal():
+// reportRefusal tells the machine that no daemon is at an address, so that it does not wait in vain when it starts.
+func (c *core) reportRefusal(to netip.AddrPort, failure *streams.Error) {
+	if m, isNode := c.m.(*node.Machine); isNode && failure != nil && failure.IsRefusal() {
 		m.ObserveNoPeer(to)
+	}
+}
+
+// reportAlias tells the machine which daemon is at an address, such as that of a proxy.
+func (c *core) reportAlias(to, announced netip.AddrPort) {
+	if m, isNode := c.m.(*node.Machine); isNode {
+		m.ObserveAlias(to, announced)
 	}
 }
 

@@ -139,6 +139,9 @@ func (k *link) serve() {
 		k.mu.Unlock()
 		out, failure := k.dial(ctx, isLimited, attempts > quickDials)
 		report(failure)
+		if out != nil && k.t.cfg.Reached != nil {
+			k.t.cfg.Reached(k.to, k.announced())
+		}
 		if out != nil && k.carry(ctx, out) >= patience {
 			attempts = 0
 		}
@@ -152,6 +155,12 @@ func (k *link) serve() {
 			return
 		}
 	}
+}
+
+func (k *link) announced() netip.AddrPort {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.state.Announced
 }
 
 // pause returns the time between an attempt and the next one. failure is nil if the attempt had a stream.

@@ -37,6 +37,8 @@ type RingConfig struct {
 	Wake func()
 	// Report, if not nil, learns that an address has no stream, of another fault, and with nil that it has one.
 	Report func(to netip.AddrPort, failure *Error)
+	// Reached, if not nil, learns of each new stream to an address, and which address that daemon announces.
+	Reached func(to, announced netip.AddrPort)
 	// Stats gets the counts of datagrams.
 	Stats *transport.Stats
 }
