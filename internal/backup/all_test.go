@@ -103,13 +103,14 @@ func importText(t *testing.T, to Target, file string, o ImportOptions) (string, 
 // then a key. So the three numbers of one moment follow each other.
 func TestAllUnderLoad(t *testing.T) {
 	testlong.Test(t, "state machines with megabytes of operations")
-	d, s := newDaemon(t)
 	names := []string{"main", "billing", "é x"}
+	daemons := startCluster(t, len(names))
+	s := open(t, daemons[0])
 	ctx, stop := context.WithCancel(t.Context())
 	var running, warm sync.WaitGroup
 	traces := make([][]uint64, len(names))
 	for i, name := range names {
-		space := openSpace(t, d, name)
+		space := openSpace(t, daemons[i], name)
 		o, m := must(openTally(t, space))(t), must(replicated.OpenMap[int](ctx, space, "last"))(t)
 		pad := strings.Repeat("x", []int{0, 10_000, 400_000}[i]) // no snapshot; some; snapshots of several pieces
 		warm.Add(1)

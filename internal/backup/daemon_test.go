@@ -19,6 +19,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/server/wal"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrig"
 	"evensong/internal/testing/testwait"
 )
@@ -28,6 +29,20 @@ func startDaemon(t *testing.T, dir string) *setup.Daemon {
 	c := setup.Loopback("export", []uint16{0}, func(int) string { return "d" })
 	c.Local = config.Local{Listen: []string{"127.0.0.1:0"}, UnixSockets: []string{}, StateDir: dir}
 	return testrig.OnSockets(t).Serve(c, 0, nil)
+}
+
+// startCluster starts daemons with their data in memory.
+func startCluster(t *testing.T, size int) (daemons []*setup.Daemon) {
+	ports, rig := make([]uint16, size), testrig.OnSockets(t)
+	for i := range ports {
+		ports[i] = testport.Addr(t).Port()
+	}
+	c := setup.Loopback("export", ports, func(i int) string { return fmt.Sprint("d", i) })
+	c.Local = config.Local{Listen: []string{"127.0.0.1:0"}, UnixSockets: []string{}}
+	for i := range ports {
+		daemons = append(daemons, rig.Serve(c, i, nil))
+	}
+	return daemons
 }
 
 func open(t *testing.T, d *setup.Daemon) *kv.Session {
