@@ -142,7 +142,8 @@ func (h *Host) Ask(ask func(m *node.Machine, now time.Duration)) bool {
 // Crash kills the daemon, and returns when it has ended. Its files keep all that it has written.
 func (h *Host) Crash() { h.end(false) }
 
-// CutPower is Crash, but the log loses a random part of the writes that are not synced.
+// CutPower is Crash, but the log loses a random part of the writes that are not synced. The host boots at once, so it
+// resets connections. For a silent host, also change its Part.
 func (h *Host) CutPower() { h.end(true) }
 
 func (h *Host) end(losesPower bool) {

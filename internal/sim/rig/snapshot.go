@@ -37,8 +37,9 @@ func (h *Host) RestoreFiles(dir string, s Snapshot) {
 	h.check(errors.Join(os.Rename(dir, old), os.CopyFS(dir, s.files), os.RemoveAll(old)))
 }
 
-// RestoreDevice cuts the power, and rolls a directory back as a snapshot of its device does. Each file that still exists
-// keeps its inode and its time of birth.
+// RestoreDevice cuts the power, and rolls a directory back as a snapshot of its device does. Each file that still
+// exists keeps its inode and its time of birth. Unlike on a real device, all files get a new time of change, and those
+// that the daemon has removed get new inodes.
 func (h *Host) RestoreDevice(dir string, s Snapshot) {
 	h.CutPower()
 	for name := range h.Snapshot(dir).files {

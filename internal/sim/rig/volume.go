@@ -20,9 +20,11 @@ const diskBytes = 1 << 40
 
 var errCrashed = errors.New("the daemon has crashed")
 
-// A volume stands between one run of a daemon and the real files of its log. It has the DiskFaults of the host.
-// Writes wait in memory until a sync, which takes virtual time, so that a power failure can lose them. Changes of
-// names, and the small files of the state directory, are durable at once.
+// A volume stands between one run of a daemon and the real files of its log. It has the faults of the host's disk.
+// Writes wait in memory until a sync, which takes virtual time, so that a power failure can lose or tear them.
+//
+// It is kinder than a real disk. Writes become durable when their file is closed or their daemon is killed. Changes of
+// names, and the small files of the state directory, are durable at once. The tests of package wal cover those cases.
 //
 // The mutex of the network guards it.
 type volume struct {
@@ -77,8 +79,10 @@ func (v *volume) await(written int) error {
 // end closes the files of a daemon that has crashed.
 func (v *volume) end(losesPower bool) {
 	for _, f := range v.files {
-		if losesPower {
-			f.pending = f.pending[:v.host.Rand.IntN(len(f.pending)+1)]
+		if losesPower && len(f.pending) > 0 {
+			f.pending = f.pending[:1+v.host.Rand.IntN(len(f.pending))]
+			torn := &f.pending[len(f.pending)-1]
+			torn.bytes = torn.bytes[:v.host.Rand.IntN(len(torn.bytes)+1)]
 		}
 		if err := errors.Join(f.flush(), f.real.Close()); err != nil {
 			v.host.rig.t.Error(err)
@@ -126,8 +130,13 @@ func (v *volume) Sync() error {
 type file struct {
 	volume   *volume
 	real     wal.File
-	pending  []func() error // writes since the last sync
+	pending  []pendingWrite // since the last sync
 	unsynced int            // their bytes, without the filler that pads a block
+}
+
+type pendingWrite struct {
+	bytes []byte
+	write func([]byte) (int, error)
 }
 
 // write queues a write of some bytes.
@@ -138,18 +147,16 @@ func (f *file) write(b []byte, write func([]byte) (int, error)) (n int, err erro
 		}
 		n, b = len(b), slices.Clone(b)
 		f.unsynced += len(bytes.TrimRight(b, string(b[max(n-1, 0):])))
-		f.pending = append(f.pending, func() error {
-			_, err := write(b)
-			return err
-		})
+		f.pending = append(f.pending, pendingWrite{b, write})
 		return nil
 	})
 	return n, err
 }
 
 func (f *file) flush() (err error) {
-	for _, write := range f.pending {
-		err = errors.Join(err, write())
+	for _, w := range f.pending {
+		_, failure := w.write(w.bytes)
+		err = errors.Join(err, failure)
 	}
 	f.pending, f.unsynced = nil, 0
 	return err

@@ -5,6 +5,7 @@ package scenario
 import (
 	"cmp"
 	"slices"
+	"sync/atomic"
 )
 
 // A ledger checks the promise to an operator. It knows the results of the calls and the contents of the stores, and
@@ -20,11 +21,13 @@ type ledger struct {
 	operations []operation            // by ID
 	stores     map[*Store[[]int]]bool // that exist, including those that were moved aside
 	rollsBack  bool
+
+	hasRecovered, hasRestored atomic.Bool
 }
 
 type operation struct {
 	isAcknowledged bool
-	mayBeLost      bool   // by a recovery, a restored volume, or the loss of more hosts than the promise allows
+	mayBeLost      bool   // by a recovery or a restored volume, until all members have it again
 	isUnwanted     bool   // the operator has rolled back to a backup without it
 	lostBy         string // the last step that has destroyed the only store with it
 }
@@ -89,6 +92,30 @@ func (l *ledger) accept(members ...*member) {
 	l.markOthers(kept, func(o *operation) { o.mayBeLost = true })
 }
 
+// confirm withdraws the excuses for the operations that all members have.
+func (l *ledger) confirm(members []*member) {
+	l.Lock()
+	defer l.Unlock()
+	copies := map[int]int{}
+	for _, m := range members {
+		for _, id := range m.store.Committed().State {
+			if copies[id]++; copies[id] == len(members) {
+				l.operations[id].mayBeLost, l.operations[id].lostBy = false, ""
+			}
+		}
+	}
+}
+
+// describeLoss names the loss of a minority of the hosts, and tells whether a survivor was still empty.
+func describeLoss(members, lost []*member) string {
+	for _, m := range members {
+		if !slices.Contains(lost, m) && m.store.Committed().Mark == "" {
+			return "the loss of hosts beside a complete voter with an empty store"
+		}
+	}
+	return "the loss of a minority of the hosts"
+}
+
 // blame names the cause for the loss of each earlier operation that a member lacks.
 func (l *ledger) blame(m *member, step string) {
 	l.markOthers(m.store.Committed().State, func(o *operation) { o.lostBy = step })
@@ -120,8 +147,8 @@ func (l *ledger) judgeTransfer(name string, store *Store[[]int], old, next []int
 	l.Count("transfer")
 	lost := slices.DeleteFunc(l.missing(old, store), func(id int) bool { return slices.Contains(next, id) })
 	if len(lost) > 0 && !l.rollsBack {
-		l.Violate("SPARED", "a transfer replaces the store of %s, which has the only copy of %d acknowledged operations",
-			name, len(lost))
+		l.Violate("SPARED", "a transfer replaces the only store with %d acknowledged operations, at %s; "+
+			"after a restored volume: %t, and a recovery: %t", len(lost), name, l.hasRestored.Load(), l.hasRecovered.Load())
 	}
 }
 

@@ -30,9 +30,8 @@ type operator struct {
 	times   Times       // of each store
 	isQuiet atomic.Bool // the members do not write
 
-	backup                    *backup  // nil: there is none since the last change of the members or restore of volumes
-	sinceRepair               []string // the steps since a host has gone to repair
-	hasRecovered, hasRestored bool
+	backup      *backup  // nil: there is none since the last change of the members or restore of volumes
+	sinceRepair []string // the steps since a host has gone to repair
 }
 
 // A step is a task of the operator, or an incident with the operator's reaction. do reports false if the operator has
@@ -136,7 +135,9 @@ func (o *operator) take(x step) bool {
 			h.Net.After(delay+length, func() { h.Part = 0 })
 		})
 	}
-	return x.do()
+	isDone := x.do()
+	o.ledger.confirm(o.members)
+	return isDone
 }
 
 // conclude ends the writes when all hosts are back, and judges the stores.
@@ -149,7 +150,7 @@ func (o *operator) conclude(isStuck bool) {
 	if !serves {
 		o.ledger.judge(nil)
 		o.Note("the cluster does not serve: %q", o.status(nil).Problems)
-		o.Require(o.hasRecovered || o.hasRestored, "LIVE", "the cluster does not serve")
+		o.Require(o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load(), "LIVE", "the cluster does not serve")
 		o.Count("stranded")
 		return
 	}

@@ -11,7 +11,9 @@ import (
 	"evensong/daemon"
 )
 
-// The reactions in this file follow docs/recovery.md, and "A refused store" in docs/disk-machines.md.
+// The reactions in this file follow docs/recovery.md, and "A refused store" in docs/disk-machines.md. The operator
+// departs from them in three ways. It starts restored volumes in any order. It recovers after a restore although no
+// store has opened, because it cannot know that the restore has lost writes. And it never adopts a refused store.
 
 // outageTime is how long the operator watches a cluster without a quorum before it recovers.
 const outageTime = 15 * time.Second
@@ -41,7 +43,7 @@ func (o *operator) takeBack() bool {
 
 // restoreVolumes restores some volumes, either from files or from snapshots of their devices.
 func (o *operator) restoreVolumes() bool {
-	o.hasRestored = true
+	o.ledger.hasRestored.Store(true)
 	failed, isDevice := o.some(len(o.running())), o.Rand.IntN(2) == 0
 	for _, m := range failed {
 		o.CutPower(m.Host)
@@ -49,7 +51,7 @@ func (o *operator) restoreVolumes() bool {
 	for _, m := range failed {
 		saved := o.backup.volumes[m]
 		o.ledger.swap(m, saved.store.AfterPowerFailure(), "")
-		if isDevice { // no daemon can notice that
+		if isDevice { // a daemon cannot notice that, so the promise does not cover it
 			o.Note("restore the device of %s", m.name)
 			m.RestoreDevice(o.Dir(m.Host), saved.files)
 			o.ledger.accept(m)
@@ -71,9 +73,10 @@ func (o *operator) restoreVolumes() bool {
 // loseHosts destroys some hosts, and replaces them under their names.
 func (o *operator) loseHosts() bool {
 	lost := o.some(len(o.running()) - 1)
+	cause := describeLoss(o.members, lost)
 	for _, m := range lost {
 		o.CutPower(m.Host)
-		o.wipe(m, "the loss of a minority of the hosts")
+		o.wipe(m, cause)
 	}
 	if left := len(o.running()) - len(lost); left <= len(o.members)/2 && !o.recover() {
 		return false
@@ -89,7 +92,7 @@ func (o *operator) loseHosts() bool {
 
 // recover continues with the newest copy, and removes the voters that will not return soon.
 func (o *operator) recover() bool {
-	o.hasRecovered = true
+	o.ledger.hasRecovered.Store(true)
 	time.Sleep(5 * time.Second) // until the daemons have noticed the failure
 	isRecovered := o.retry(func(ctx context.Context) error {
 		status := o.status(nil)
@@ -102,7 +105,7 @@ func (o *operator) recover() bool {
 			return errors.New("the status lists no copy yet")
 		}
 		o.Note("recover from %s", copies[i].Name)
-		o.ledger.accept(o.members[slices.IndexFunc(o.members, func(m *member) bool { return m.name == copies[i].Name })])
+		o.ledger.accept(o.running()...)
 		return o.console(nil).Recover(ctx, daemon.Recovery{From: copies[i].Name})
 	})
 	o.Count("recovery")
@@ -125,7 +128,7 @@ func (o *operator) awaitService() bool {
 		if status.AcceptsUpdates {
 			accepted = time.Now()
 		}
-		if o.hasRestored && time.Since(accepted) > outageTime {
+		if o.ledger.hasRestored.Load() && time.Since(accepted) > outageTime {
 			o.recover()
 		}
 		for _, m := range o.running() {
@@ -144,7 +147,7 @@ func (o *operator) moveAside(m *member) {
 	o.end(m, false)
 	o.ledger.keep(m.store)
 	o.ledger.swap(m, o.newStore(), "")
-	if o.hasRecovered {
+	if o.ledger.hasRecovered.Load() {
 		o.ledger.accept(o.members...)
 	}
 	o.StartDaemon(m.Host)

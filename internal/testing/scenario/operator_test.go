@@ -16,11 +16,12 @@ import (
 var knownFaults = []string{
 	"the first by: a replacement while all voters were complete",
 	"the first by: a removal after RemoveVoter has succeeded",
-	"a transfer replaces the store of",
+	"after a restored volume: true, and a recovery: true",
+	"the first by: the loss of hosts beside a complete voter with an empty store",
 	"the first by: a cluster that continues with directories from files",
 }
 
-// soughtFaults are those that the fixed seeds must find. The last one is too rare for that.
+// soughtFaults are those that the fixed seeds must find. The others are too rare for that.
 var soughtFaults = knownFaults[:3]
 
 // operate runs the operator, and returns the known fault that it has found, if any. Other violations fail the test.

@@ -14,6 +14,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/update"
+	"evensong/internal/sim/rig"
 	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
@@ -83,6 +84,9 @@ func playRoster(t *testing.T, seed uint64, seen map[string]int) {
 	x.play(t, scenario.Config{Seed: seed, Seen: seen, Delay: delayOf(seed, 10*ms)}, func() {
 		x.hasLeases, x.isDynamic = x.Rand.IntN(2) == 0, x.Rand.IntN(2) == 0
 		x.members = nil
+		x.Faults = append(x.Faults, scenario.Fault{Name: "one store loses power", Weight: 5, Strike: func(*rig.Host) {
+			x.kill(x.present[x.Rand.IntN(len(x.present))], true)
+		}})
 		for range 1 + seed%mostMembers {
 			x.present = append(x.present, x.install())
 		}
