@@ -30,9 +30,9 @@ func (s *site) enableRoot(c *grpc.ClientConn) {
 	s.want(nil, putting(s.ctx, c, false))
 	auth := pb.NewAuthClient(c)
 	hash := base64.StdEncoding.EncodeToString([]byte(rootHash))
-	s.check(errorOf(auth.UserAdd(s.ctx, &pb.AuthUserAddRequest{Name: "root", HashedPassword: hash})))
-	s.check(errorOf(auth.UserGrantRole(s.ctx, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})))
-	s.check(errorOf(auth.AuthEnable(s.ctx, &pb.AuthEnableRequest{})))
+	s.check(failure(auth.UserAdd(s.ctx, &pb.AuthUserAddRequest{Name: "root", HashedPassword: hash})))
+	s.check(failure(auth.UserGrantRole(s.ctx, &pb.AuthUserGrantRoleRequest{User: "root", Role: "root"})))
+	s.check(failure(auth.AuthEnable(s.ctx, &pb.AuthEnableRequest{})))
 }
 
 // A host's name in a certificate passes the access rules, but has no role.
@@ -48,7 +48,7 @@ func TestOnlyCommonNameIsUser(t *testing.T) {
 		space, err := replicated.Open(s.ctx, address, "etcd", replicated.WithClient(native.WithTLS(secure)))
 		s.check(err)
 		defer space.Close()
-		return errorOf(replicated.OpenMap[int](s.ctx, space, "keys"))
+		return failure(replicated.OpenMap[int](s.ctx, space, "keys"))
 	}
 	user := as(ca.Named("root"))
 	host := as(ca.Sign(func(c *x509.Certificate) { c.DNSNames = []string{"root"} }))
@@ -67,7 +67,7 @@ func TestOnlyCommonNameIsUser(t *testing.T) {
 }
 
 func authenticating(s *site, c *grpc.ClientConn, name, password string) error {
-	return errorOf(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: name, Password: password}))
+	return failure(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: name, Password: password}))
 }
 
 // cutOff stops the second of two voters, and waits until the port of the first one has noticed it.
@@ -90,7 +90,7 @@ func TestLoginsWithoutMajority(t *testing.T) {
 			t.Errorf("MAJORITY: %q: %v", try, err)
 		}
 	}
-	s.check(errorOf(pb.NewKVClient(c).Range(root, &pb.RangeRequest{Key: []byte("k"), Serializable: true})))
+	s.check(failure(pb.NewKVClient(c).Range(root, &pb.RangeRequest{Key: []byte("k"), Serializable: true})))
 }
 
 // The other daemons may have enabled authentication, so no password is wrong.
@@ -128,10 +128,10 @@ func TestReloadEndsRemovedUser(t *testing.T) {
 	s.check(err)
 	defer bob.Abort()
 	s.write("users", "bob\n")
-	if errorOf(s.daemons[0].Reload(s.ctx)) == nil {
+	if failure(s.daemons[0].Reload(s.ctx)) == nil {
 		t.Fatal("the daemon takes a damaged file")
 	}
-	s.check(errorOf(bob.Groups(s.ctx)))
+	s.check(failure(bob.Groups(s.ctx)))
 	s.write("users", aliceSecret)
 	s.reload(0)
 	for err == nil {

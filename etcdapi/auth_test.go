@@ -112,7 +112,7 @@ func (s *site) start(i int) {
 	c, err := read()
 	s.check(err)
 	follow := func(h *setup.Config) { h.FollowFile(&c, i, read) }
-	s.daemons[i] = s.fixture.Serve(c, i, slog.New(slog.NewTextHandler(&s.log, nil)), follow)
+	s.daemons[i] = s.fixture.Serve(c, i, slog.New(slog.NewTextHandler(&s.log.log, nil)), follow)
 }
 
 func (s *site) path(i int, name string) string { return filepath.Join(s.dir, fmt.Sprint(i, ".", name)) }
@@ -125,13 +125,17 @@ func (s *site) reload(i int) {
 
 // dial connects to a daemon's port, with TLS unless secure is nil.
 func (s *site) dial(i int, secure *tls.Config) *grpc.ClientConn {
+	return dialUntil(s.ctx, s.daemons[i].EtcdPort().Listeners[0].Addr().String(), secure)
+}
+
+// dialUntil returns a connection that ends with ctx. It has TLS unless secure is nil.
+func dialUntil(ctx context.Context, address string, secure *tls.Config) *grpc.ClientConn {
 	creds := insecure.NewCredentials()
 	if secure != nil {
 		creds = credentials.NewTLS(secure)
 	}
-	c, err := grpc.NewClient(s.daemons[i].EtcdPort().Listeners[0].Addr().String(), grpc.WithTransportCredentials(creds))
-	s.check(err)
-	s.t.Cleanup(func() { _ = c.Close() })
+	c := must(grpc.NewClient(address, grpc.WithTransportCredentials(creds)))
+	context.AfterFunc(ctx, func() { _ = c.Close() })
 	return c
 }
 
@@ -156,31 +160,23 @@ func (s *site) want(want error, call func() error) {
 	}
 }
 
-func errorOf[T any](_ T, err error) error { return err }
-
 func getting(ctx context.Context, c *grpc.ClientConn) func() error {
-	return func() error { return errorOf(pb.NewKVClient(c).Range(ctx, &pb.RangeRequest{Key: []byte("k")})) }
+	return func() error { return failure(pb.NewKVClient(c).Range(ctx, &pb.RangeRequest{Key: []byte("k")})) }
 }
 
 func putting(ctx context.Context, c *grpc.ClientConn, previous bool) func() error {
 	return func() error {
-		return errorOf(pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("1"), PrevKv: previous}))
+		return failure(pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("1"), PrevKv: previous}))
 	}
 }
 
 func listing(ctx context.Context, c *grpc.ClientConn) func() error {
-	return func() error { return errorOf(pb.NewClusterClient(c).MemberList(ctx, &pb.MemberListRequest{})) }
+	return func() error { return failure(pb.NewClusterClient(c).MemberList(ctx, &pb.MemberListRequest{})) }
 }
 
-func (s *site) watch(ctx context.Context, c *grpc.ClientConn) pb.Watch_WatchClient {
-	s.t.Helper()
-	w, err := pb.NewWatchClient(c).Watch(ctx)
-	s.check(err)
-	s.check(w.Send(&pb.WatchRequest{
-		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte("never")}},
-	}))
-	s.check(errorOf(w.Recv()))
-	return w
+// watchNothing opens a stream whose watcher gets no event.
+func watchNothing(ctx context.Context, c *grpc.ClientConn) pb.Watch_WatchClient {
+	return watchOn(ctx, c, &pb.WatchCreateRequest{Key: []byte("never")})
 }
 
 // post sends a request in JSON to the first daemon, and returns the answer. Without a body it is a GET.
@@ -217,9 +213,7 @@ const (
 func TestWithoutPasswords(t *testing.T) {
 	s := newSite(t, nil, plainPort)
 	c := s.dial(0, nil)
-	s.want(rpctypes.ErrGRPCAuthNotEnabled, func() error {
-		return errorOf(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: "alice"}))
-	})
+	s.want(rpctypes.ErrGRPCAuthNotEnabled, func() error { return authenticating(s, c, "alice", "") })
 	s.want(nil, putting(metadata.AppendToOutgoingContext(s.ctx, "token", "old"), c, true))
 	if st, err := pb.NewAuthClient(c).AuthStatus(s.ctx, &pb.AuthStatusRequest{}); err != nil || st.Enabled {
 		t.Errorf("status %v, %v", st, err)
@@ -232,9 +226,7 @@ func TestTokens(t *testing.T) {
 	s.want(rpctypes.ErrGRPCUserEmpty, listing(s.ctx, a))
 	s.want(rpctypes.ErrGRPCUserEmpty, getting(s.ctx, a))
 	for _, wrong := range [][2]string{{"alice", "other"}, {"eve", "secret"}, {"", ""}, {"alice\x00", "secret"}} {
-		s.want(rpctypes.ErrGRPCAuthFailed, func() error {
-			return errorOf(pb.NewAuthClient(a).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: wrong[0], Password: wrong[1]}))
-		})
+		s.want(rpctypes.ErrGRPCAuthFailed, func() error { return authenticating(s, a, wrong[0], wrong[1]) })
 	}
 	alice, bob := s.login(a, "alice", "secret"), s.login(a, "bob", "secret")
 	s.want(nil, putting(alice, b, true))
@@ -251,10 +243,10 @@ func TestTokens(t *testing.T) {
 	s.start(1)
 	s.want(nil, getting(alice, s.dial(1, nil)))
 
-	w := s.watch(alice, a)
+	w := watchNothing(alice, a)
 	s.write("users", aliceOther+bobSecret)
 	s.reload(0)
-	s.want(errNewToken, func() error { return errorOf(w.Recv()) })
+	s.want(errNewToken, func() error { return failure(w.Recv()) })
 	s.want(rpctypes.ErrGRPCInvalidAuthToken, getting(alice, a))
 	s.want(nil, getting(bob, a))
 	s.write("users", aliceOther)
@@ -273,16 +265,16 @@ func TestRulesOfUsers(t *testing.T) {
 	s.want(nil, getting(alice, c))
 	s.want(rpctypes.ErrGRPCPermissionDenied, putting(alice, c, false))
 	s.want(rpctypes.ErrGRPCPermissionDenied, func() error {
-		return errorOf(pb.NewLeaseClient(c).LeaseGrant(alice, &pb.LeaseGrantRequest{TTL: 5}))
+		return failure(pb.NewLeaseClient(c).LeaseGrant(alice, &pb.LeaseGrantRequest{TTL: 5}))
 	})
 	s.want(nil, putting(bob, c, false))
 	s.want(rpctypes.ErrGRPCPermissionDenied, putting(bob, c, true))
 	s.want(rpctypes.ErrGRPCPermissionDenied, getting(bob, c))
 
-	w := s.watch(alice, c)
+	w := watchNothing(alice, c)
 	s.write("rules", rules)
 	s.reload(0)
-	s.want(rpctypes.ErrGRPCPermissionDenied, func() error { return errorOf(w.Recv()) })
+	s.want(rpctypes.ErrGRPCPermissionDenied, func() error { return failure(w.Recv()) })
 }
 
 func TestRulesOfAddresses(t *testing.T) {
@@ -312,8 +304,7 @@ func TestRulesOfAddresses(t *testing.T) {
 
 func TestCertificates(t *testing.T) {
 	ca, next := testcert.New(t), testcert.New(t)
-	own := ca.Sign(nil)
-	s := newSite(t, map[string]string{"ca": string(ca.PEM), "crt": string(own.Cert), "key": string(own.Key)},
+	s := newSite(t, tlsFiles(ca),
 		"EtcdListen = https://:0; TLSCertificate = DIR/crt; TLSKey = DIR/key; TLSClientCA = DIR/ca; "+
 			"AccessRules {; allow read,change space=etcd cert=kube; }")
 	as := func(trusts, signs *testcert.Authority, name string) *tls.Config {
@@ -321,11 +312,7 @@ func TestCertificates(t *testing.T) {
 	}
 	s.contains(s.daemons[0].EtcdPort().URL, "https://127.0.0.1:")
 	dial := func(secure *tls.Config) *grpc.ClientConn {
-		c, err := grpc.NewClient(strings.TrimPrefix(s.daemons[0].EtcdPort().URL, "https://"),
-			grpc.WithTransportCredentials(credentials.NewTLS(secure)))
-		s.check(err)
-		t.Cleanup(func() { _ = c.Close() })
-		return c
+		return dialUntil(s.ctx, strings.TrimPrefix(s.daemons[0].EtcdPort().URL, "https://"), secure)
 	}
 	s.want(nil, putting(s.ctx, dial(as(ca, ca, "kube")), true))
 	s.want(rpctypes.ErrGRPCPermissionDenied, getting(s.ctx, dial(as(ca, ca, "guest"))))
@@ -336,7 +323,7 @@ func TestCertificates(t *testing.T) {
 			t.Error("a client without a valid certificate is served")
 		}
 	}
-	own = next.Sign(nil)
+	own := next.Sign(nil)
 	s.write("crt", string(own.Cert))
 	s.write("key", string(own.Key))
 	s.reload(0)

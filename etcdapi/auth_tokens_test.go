@@ -137,6 +137,6 @@ func TestTokenExpires(t *testing.T) {
 	time.Sleep(2100 * time.Millisecond)
 	s.want(rpctypes.ErrGRPCInvalidAuthToken, getting(unused, c))
 	s.want(rpctypes.ErrGRPCInvalidAuthToken, func() error {
-		return errorOf(pb.NewMaintenanceClient(c).Status(unused, &pb.StatusRequest{}))
+		return failure(pb.NewMaintenanceClient(c).Status(unused, &pb.StatusRequest{}))
 	})
 }

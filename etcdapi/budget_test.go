@@ -31,6 +31,7 @@ import (
 	"evensong/internal/server/budget"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -231,12 +232,12 @@ func TestSilentConnectionTimesOut(t *testing.T) {
 }
 
 func TestPanicEndsOnlyItsCall(t *testing.T) {
-	r := &rig{}
-	s := &server{log: slog.New(slog.NewTextHandler(r, nil))} // its missing parts cause the panic
+	var log testtext.Buffer
+	s := &server{log: slog.New(slog.NewTextHandler(&log, nil))} // its missing parts cause the panic
 	c := &client{account: budget.New(0).Shared()}
 	err := s.handle("/a/b", &method{}, &pipe{ctx: peer.NewContext(t.Context(), &peer.Peer{AuthInfo: c})})
-	if status.Code(err) != codes.Internal || r.logged("nil pointer") != 1 {
-		t.Errorf("got %v, and the log %s", err, &r.log)
+	if status.Code(err) != codes.Internal || strings.Count(log.String(), "nil pointer") != 1 {
+		t.Errorf("got %v, and the log %s", err, &log)
 	}
 }
 
@@ -275,11 +276,9 @@ func TestSlowEncodingCancelsNoWatcher(t *testing.T) {
 		defer c.socket.Close()
 		ctx, cancel := context.WithCancel(peer.NewContext(r.ctx, &peer.Peer{AuthInfo: c}))
 		defer cancel()
-		w := must(pb.NewWatchClient(inMemory{s}).Watch(ctx))
 		keys := r.fill("k", 3, 1<<20)
 		create := &pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true, Fragment: true}
-		_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
-		must(w.Recv())
+		w := watchOn(ctx, inMemory{s}, create)
 		r.deletePrefix("k")
 		for keys > 0 {
 			answer := must(w.Recv())
@@ -317,9 +316,7 @@ func TestCompressedStreamCostsLittle(t *testing.T) { synctest.Test(t, compressed
 
 func compressedStreamCostsLittle(t *testing.T) {
 	r := newVirtualRig(t, withSmallMemory)
-	w := must(pb.NewWatchClient(r.conn).Watch(r.ctx, grpc.UseCompressor(gzip.Name)))
-	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: watchOfPrefix("k")}})
-	must(w.Recv())
+	watchOn(r.ctx, r.conn, watchOfPrefix("k"), grpc.UseCompressor(gzip.Name))
 	used := r.budget().Used()
 	if used > connectionBytes+2*streamBytes {
 		t.Errorf("the stream has %d bytes", used)

@@ -14,8 +14,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 
 	"evensong/internal/testing/testcert"
 )
@@ -47,14 +45,7 @@ func (s *site) address(listener int) string {
 
 // dialAt connects to a listener of the first daemon, with TLS unless secure is nil.
 func (s *site) dialAt(listener int, secure *tls.Config) *grpc.ClientConn {
-	creds := insecure.NewCredentials()
-	if secure != nil {
-		creds = credentials.NewTLS(secure)
-	}
-	c, err := grpc.NewClient(s.address(listener), grpc.WithTransportCredentials(creds))
-	s.check(err)
-	s.t.Cleanup(func() { _ = c.Close() })
-	return c
+	return dialUntil(s.ctx, s.address(listener), secure)
 }
 
 // The listener decides about a client, and not the address from which the client comes.

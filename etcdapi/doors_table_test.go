@@ -168,8 +168,8 @@ func TestLoginsWaitForUsers(t *testing.T) {
 		t.Errorf("at the native port: %v", err)
 	}
 	for _, err := range []error{
-		errorOf(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: "ann"})),
-		errorOf(watchKey(metadata.AppendToOutgoingContext(s.ctx, "token", token), c)),
+		failure(pb.NewAuthClient(c).Authenticate(s.ctx, &pb.AuthenticateRequest{Name: "ann"})),
+		failure(watchKey(metadata.AppendToOutgoingContext(s.ctx, "token", token), c)),
 	} {
 		if status.Code(err) != codes.Unavailable {
 			t.Errorf("at etcd's port: %v", err)

@@ -22,8 +22,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	lockpb "go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 
 	native "evensong/client"
@@ -68,7 +66,7 @@ var (
 		{"serializable Range", false, true, func(ctx context.Context, s *site, g *guest) error {
 			return g.invoke(ctx, s, pb.KV_Range_FullMethodName, &pb.RangeRequest{Key: []byte(doorKey), Serializable: true})
 		}},
-		{"Watch", false, true, func(ctx context.Context, s *site, g *guest) error { return errorOf(g.watch(ctx, s)) }},
+		{"Watch", false, true, func(ctx context.Context, s *site, g *guest) error { return failure(g.watch(ctx, s)) }},
 		{"range in JSON", false, true, func(ctx context.Context, s *site, g *guest) error {
 			key := base64.StdEncoding.EncodeToString([]byte(doorKey))
 			return g.request(ctx, s, http.MethodPost, "/v3/kv/range", `{"serializable":true,"key":"`+key+`"}`)
@@ -86,7 +84,7 @@ var (
 		}},
 	}
 	nativeDoors = []door{
-		{"copy", false, false, func(ctx context.Context, s *site, g *guest) error { return errorOf(g.open(ctx, s)) }},
+		{"copy", false, false, func(ctx context.Context, s *site, g *guest) error { return failure(g.open(ctx, s)) }},
 		{"get", false, false, asking(`"do":"get","key":"shop/k"`)},
 		{"stale get", false, true, asking(`"do":"get","key":"shop/k","stale":true`)},
 		{"stale list", false, true, asking(`"do":"list","prefix":"shop/","stale":true`)},
@@ -131,12 +129,7 @@ func (g *guest) address(s *site) string {
 
 // connect returns a connection that ends with ctx, and a context with the guest's token.
 func (g *guest) connect(ctx context.Context, s *site) (context.Context, *grpc.ClientConn, error) {
-	creds := insecure.NewCredentials()
-	if g.secure != nil {
-		creds = credentials.NewTLS(g.secure)
-	}
-	c := must(grpc.NewClient(g.address(s), grpc.WithTransportCredentials(creds)))
-	context.AfterFunc(ctx, func() { _ = c.Close() })
+	c := dialUntil(ctx, g.address(s), g.secure)
 	if g.user == "" {
 		return ctx, c, nil
 	}
@@ -169,7 +162,7 @@ func watchKey(ctx context.Context, c *grpc.ClientConn) (pb.Watch_WatchClient, er
 	_ = w.Send(&pb.WatchRequest{ // Recv has its error
 		RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(doorKey)}},
 	})
-	return w, errorOf(nextEvents(w))
+	return w, failure(nextEvents(w))
 }
 
 func nextEvents(w pb.Watch_WatchClient) (*pb.WatchResponse, error) {
@@ -316,7 +309,7 @@ func (s *site) tryDoors(phase string, onlyStale bool, rows ...expectation) {
 }
 
 func (s *site) attempt(d door, g *guest) error {
-	return errorOf(untilDecided(func() (any, error) {
+	return failure(untilDecided(func() (any, error) {
 		ctx, cancel := context.WithCancel(s.ctx)
 		defer cancel()
 		return nil, d.try(ctx, s, g)

@@ -109,14 +109,14 @@ func TestLimitsCountAtTheirPort(t *testing.T) {
 	low, other := pb.NewKVClient(s.dial(0, nil)), pb.NewKVClient(s.dial(1, nil))
 	txn := &pb.TxnRequest{Success: putOps(200)}
 	txn.Success[0].GetRequestPut().Value = make([]byte, 2<<20)
-	s.want(nil, func() error { return errorOf(other.Txn(s.ctx, txn)) })
+	s.want(nil, func() error { return failure(other.Txn(s.ctx, txn)) })
 	count := &pb.RangeRequest{Key: []byte("k"), RangeEnd: []byte("l"), CountOnly: true}
 	if n := must(low.Range(s.ctx, count)).Count; n != 200 {
 		t.Errorf("the daemon with low limits has %d keys", n)
 	}
-	wantError(t, errorOf(low.Txn(s.ctx, &pb.TxnRequest{Success: putOps(2)})), rpctypes.ErrGRPCTooManyOps)
+	wantError(t, failure(low.Txn(s.ctx, &pb.TxnRequest{Success: putOps(2)})), rpctypes.ErrGRPCTooManyOps)
 	put := &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<10)}
-	wantError(t, errorOf(low.Put(s.ctx, put)), rpctypes.ErrGRPCRequestTooLarge)
+	wantError(t, failure(low.Put(s.ctx, put)), rpctypes.ErrGRPCRequestTooLarge)
 	s.configure(0, high)
 	s.reload(0)
 	must(low.Txn(s.ctx, txn))

@@ -10,7 +10,9 @@ import (
 	"os"
 	"sync"
 	"sync/atomic"
-	"time"
+
+	"evensong/internal/server/setup"
+	"evensong/internal/sim/network"
 )
 
 // A goroutine that waits for a socket stops virtual time, so a virtual rig has its connections in memory. net.Pipe has
@@ -38,6 +40,11 @@ func newMemoryListener() *memoryListener {
 	return &memoryListener{addr: addr, accepted: make(chan net.Conn), closed: make(chan struct{})}
 }
 
+// attach makes the listener the port of a daemon.
+func (l *memoryListener) attach(c *setup.Config) {
+	c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
+}
+
 func (l *memoryListener) Addr() net.Addr { return l.addr }
 
 func (l *memoryListener) Accept() (net.Conn, error) {
@@ -56,11 +63,13 @@ func (l *memoryListener) Close() error {
 
 // dial connects to the listener, whatever the address is.
 func (l *memoryListener) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	up := newFlow()
-	down := newFlow()
+	near, far := &memoryConn{addr: l.addr}, &memoryConn{addr: l.addr}
+	near.peer, far.peer = far, near
+	near.Changed.L = new(sync.Mutex)
+	far.Changed.L = near.Changed.L
 	select {
-	case l.accepted <- &memoryConn{addr: l.addr, in: up, out: down}:
-		return &memoryConn{addr: l.addr, in: down, out: up}, nil
+	case l.accepted <- far:
+		return near, nil
 	case <-l.closed:
 		return nil, net.ErrClosed
 	case <-ctx.Done():
@@ -68,114 +77,60 @@ func (l *memoryListener) dial(ctx context.Context, _, _ string) (net.Conn, error
 	}
 }
 
-// A flow is one direction of a connection.
-type flow struct {
-	mu             sync.Mutex
-	changed        sync.Cond
-	buffer         bytes.Buffer
-	reader, writer flowEnd
-}
-
-// A flowEnd is the state of the reader or the writer of a flow.
-type flowEnd struct {
-	isClosed bool
-	deadline time.Time // zero: none
-}
-
-func newFlow() *flow {
-	f := &flow{}
-	f.changed.L = &f.mu
-	return f
-}
-
-// change changes the flow under its lock, and wakes both ends.
-func (f *flow) change(do func()) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	do()
-	f.changed.Broadcast()
-}
-
-// await waits until an end is ready, is closed, or has reached its deadline. The caller holds the lock.
-func (f *flow) await(e *flowEnd, isReady func() bool) error {
-	for {
-		switch {
-		case e.isClosed:
-			return net.ErrClosed
-		case !e.deadline.IsZero() && time.Until(e.deadline) <= 0:
-			return os.ErrDeadlineExceeded
-		case isReady():
-			return nil
-		}
-		f.changed.Wait()
-	}
-}
-
-func (f *flow) setDeadline(e *flowEnd, deadline time.Time) {
-	f.change(func() { e.deadline = deadline })
-	if !deadline.IsZero() {
-		time.AfterFunc(time.Until(deadline), func() { f.change(func() {}) })
-	}
-}
-
-// A memoryConn is one end of a connection in memory. Both ends have the address of the listener.
+// A memoryConn is one end of a connection in memory. Both ends have the address of the listener, and one lock.
 type memoryConn struct {
-	addr    net.Addr
-	in, out *flow
+	network.Endpoint
+	addr   net.Addr
+	peer   *memoryConn
+	unread bytes.Buffer
 }
 
 func (c *memoryConn) LocalAddr() net.Addr  { return c.addr }
 func (c *memoryConn) RemoteAddr() net.Addr { return c.addr }
 
 func (c *memoryConn) Read(b []byte) (int, error) {
-	f := c.in
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	err := f.await(&f.reader, func() bool { return f.buffer.Len() > 0 || f.writer.isClosed })
-	if err != nil {
-		return 0, err
+	c.Changed.L.Lock()
+	defer c.Changed.L.Unlock()
+	for ; ; c.Changed.Wait() {
+		switch {
+		case c.Closed:
+			return 0, net.ErrClosed
+		case c.Reads.Passed():
+			return 0, os.ErrDeadlineExceeded
+		case c.unread.Len() > 0 || c.peer.Closed:
+			c.peer.Changed.Broadcast()
+			return c.unread.Read(b) // an empty buffer returns io.EOF
+		}
 	}
-	f.changed.Broadcast()
-	return f.buffer.Read(b) // an empty buffer returns io.EOF
 }
 
 func (c *memoryConn) Write(b []byte) (written int, err error) {
-	f := c.out
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	c.Changed.L.Lock()
+	defer c.Changed.L.Unlock()
 	for written < len(b) {
-		err = f.await(&f.writer, func() bool { return f.buffer.Len() < memoryBuffer || f.reader.isClosed })
-		if err != nil {
-			return written, err
-		}
-		if f.reader.isClosed {
+		n := min(len(b)-written, memoryBuffer-c.peer.unread.Len())
+		switch {
+		case c.Closed:
+			return written, net.ErrClosed
+		case c.Writes.Passed():
+			return written, os.ErrDeadlineExceeded
+		case c.peer.Closed:
 			return written, io.ErrClosedPipe
+		case n == 0:
+			c.Changed.Wait()
+		default:
+			c.peer.unread.Write(b[written : written+n])
+			written += n
+			c.peer.Changed.Broadcast()
 		}
-		n := min(len(b)-written, memoryBuffer-f.buffer.Len())
-		f.buffer.Write(b[written : written+n])
-		written += n
-		f.changed.Broadcast()
 	}
 	return written, nil
 }
 
 func (c *memoryConn) Close() error {
-	c.in.change(func() { c.in.reader.isClosed = true })
-	c.out.change(func() { c.out.writer.isClosed = true })
-	return nil
-}
-
-func (c *memoryConn) SetDeadline(t time.Time) error {
-	_ = c.SetReadDeadline(t)
-	return c.SetWriteDeadline(t)
-}
-
-func (c *memoryConn) SetReadDeadline(t time.Time) error {
-	c.in.setDeadline(&c.in.reader, t)
-	return nil
-}
-
-func (c *memoryConn) SetWriteDeadline(t time.Time) error {
-	c.out.setDeadline(&c.out.writer, t)
+	c.Changed.L.Lock()
+	defer c.Changed.L.Unlock()
+	c.MarkClosed()
+	c.peer.Changed.Broadcast()
 	return nil
 }

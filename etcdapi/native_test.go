@@ -39,12 +39,7 @@ func bothDoors(t *testing.T) (*site, *grpc.ClientConn, func() (*replicated.Space
 func TestNativeWritesReachWatchers(t *testing.T) {
 	s, c, open := bothDoors(t)
 	space, m := open()
-	w, err := pb.NewWatchClient(c).Watch(s.ctx)
-	s.check(err)
-	s.check(w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{
-		CreateRequest: &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}},
-	}}))
-	s.check(errorOf(w.Recv()))
+	w := watchOn(s.ctx, c, &pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}})
 	expect := func(err error, want string) {
 		t.Helper()
 		s.check(err)
@@ -66,7 +61,7 @@ func TestNativeWritesReachWatchers(t *testing.T) {
 		m.In(tx).Put("b", "x")
 		return nil
 	}), "PUT a/2= 3, PUT b=x 3")
-	expect(errorOf(m.DeletePrefix(s.ctx, "a/")), "DELETE a/1= 4, DELETE a/2= 4")
+	expect(failure(m.DeletePrefix(s.ctx, "a/")), "DELETE a/1= 4, DELETE a/2= 4")
 	expect(m.PutTTL(s.ctx, "c", "x", time.Millisecond), "PUT c=x 5, DELETE c= 6")
 	expect(errors.Join(m.PutEphemeral(s.ctx, "d", "x"), space.Close()), "PUT d=x 7, DELETE d= 8")
 }
@@ -81,7 +76,7 @@ func TestCopiesHaveAllKeys(t *testing.T) {
 		want[fmt.Sprint("large", i)] = strings.Repeat("v", data.MaxStoreValue-100)
 	}
 	for key, value := range want {
-		s.check(errorOf(kv.Put(s.ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})))
+		s.check(failure(kv.Put(s.ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})))
 	}
 	_, late := open()
 	same := func() {
@@ -106,7 +101,7 @@ func TestCopiesHaveAllKeys(t *testing.T) {
 		RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("z"), RangeEnd: []byte{0}},
 	}}
 	for _, ops := range [][]*pb.RequestOp{{put}, {remove, put}, {put, remove}, {put, remove}} {
-		s.check(errorOf(kv.Txn(s.ctx, &pb.TxnRequest{Success: ops})))
+		s.check(failure(kv.Txn(s.ctx, &pb.TxnRequest{Success: ops})))
 		for _, op := range ops {
 			if e, err, _ := next(); err != nil || e.Key != "z" || e.Deleted != (op == remove) {
 				t.Fatalf("%+v, %v after %v", e, err, op)
@@ -119,7 +114,7 @@ func TestCopiesHaveAllKeys(t *testing.T) {
 		same()
 	}
 
-	s.check(errorOf(kv.DeleteRange(s.ctx, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})))
+	s.check(failure(kv.DeleteRange(s.ctx, &pb.DeleteRangeRequest{Key: []byte{0}, RangeEnd: []byte{0}})))
 	clear(want)
 	same()
 	s.check(early.Put(s.ctx, "k", "again"))

@@ -5,7 +5,6 @@ package etcdapi
 import (
 	"bytes"
 	"context"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -21,7 +20,6 @@ import (
 	"evensong/internal/cli/monitor"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/disk"
-	"evensong/internal/server/setup"
 	"evensong/internal/sim/network"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testrig"
@@ -71,9 +69,7 @@ func (s *trio) start(names string, changes ...func(*daemon.Config)) {
 			}
 		}
 		r := &rig{t: s.t, connect: l.dial}
-		r.start(s.fixture, []func(*daemon.Config){defaults}, testrig.NewCluster, func(c *setup.Config) {
-			c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
-		})
+		r.start(s.fixture, []func(*daemon.Config){defaults}, testrig.NewCluster, l.attach)
 		s.t.Cleanup(func() { s.setDisks(string(name), diskWorks) })
 		s.rigs[name] = r
 	}

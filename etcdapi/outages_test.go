@@ -290,9 +290,7 @@ func (s *trio) wantReports(pattern string) {
 		}
 	}
 	a := s.rigs['a']
-	a.mu.Lock()
 	warnings := regexp.MustCompile(`level=(WARN|ERROR).*`).FindAllString(a.log.String(), -1)
-	a.mu.Unlock()
 	isOfPort := func(line string) bool { return strings.Contains(line, "etcd") } // not each daemon has that port
 	want("the log", strings.Join(slices.DeleteFunc(warnings, isOfPort), "\n"))
 	want("Status.Problems", strings.Join(must(a.Status(a.ctx)).Problems, "\n"))

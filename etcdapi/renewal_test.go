@@ -44,14 +44,14 @@ func (s *site) connect(secure *tls.Config) older {
 	session, err := native.Dial(s.ctx, address, native.WithTLS(secure))
 	s.check(err)
 	s.t.Cleanup(func() { _ = session.Close() })
-	return older{s.watch(s.ctx, c), session}
+	return older{watchNothing(s.ctx, c), session}
 }
 
 // wantOpen checks that the connections work, or that both have ended.
 func (o older) wantOpen(ctx context.Context, t *testing.T, who string, want bool) {
 	t.Helper()
 	_ = o.watch.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{}})
-	for door, err := range map[string]error{"etcd": errorOf(o.watch.Recv()), "native": errorOf(o.session.Groups(ctx))} {
+	for door, err := range map[string]error{"etcd": failure(o.watch.Recv()), "native": failure(o.session.Groups(ctx))} {
 		switch {
 		case want && err != nil:
 			t.Errorf("CLOSED: %s at the %s door: %v", who, door, err)

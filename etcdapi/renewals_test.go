@@ -105,7 +105,7 @@ func TestRenewalsNeedRights(t *testing.T) {
 		stream := must(pb.NewLeaseClient(c).LeaseKeepAlive(ctx))
 		return func() error {
 			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: 1})
-			return errorOf(stream.Recv())
+			return failure(stream.Recv())
 		}
 	}
 	bob := s.login(c, "bob", "secret")

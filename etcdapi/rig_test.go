@@ -25,6 +25,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testrig"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -80,12 +81,10 @@ type rig struct {
 	ctx  context.Context
 	conn *grpc.ClientConn
 	web  *http.Client
+	log  testtext.Buffer
 
 	// connect opens a connection to the port.
 	connect func(ctx context.Context, network, address string) (net.Conn, error)
-
-	mu  sync.Mutex
-	log strings.Builder
 }
 
 // newRig starts the daemon "a" on real sockets. Without a change of its configuration, it is the only voter.
@@ -108,12 +107,9 @@ func newVirtualRigWith(t testing.TB, edit func(*setup.Config), changes ...func(*
 	t.Helper()
 	l := newMemoryListener()
 	r := &rig{t: t, connect: l.dial}
-	listen := func(c *setup.Config) {
-		c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
-	}
 	fixture := testdaemon.New(t)
 	fixture.TokenTimeout = 3 * time.Second // fewer timers fire while a test sleeps
-	r.start(fixture, changes, listen, edit)
+	r.start(fixture, changes, l.attach, edit)
 	return r
 }
 
@@ -125,7 +121,7 @@ func (r *rig) start(fixture *testdaemon.Fixture, changes []func(*daemon.Config),
 	t.Cleanup(cancel)
 	r.web = &http.Client{Transport: &http.Transport{DialContext: r.connect}}
 	cfg := daemon.Config{
-		Name: "a", Voters: []string{"a"}, EtcdListen: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(r, nil)),
+		Name: "a", Voters: []string{"a"}, EtcdListen: "127.0.0.1:0", Logger: slog.New(slog.NewTextHandler(&r.log, nil)),
 	}
 	for _, change := range changes {
 		change(&cfg)
@@ -147,18 +143,8 @@ func (r *rig) start(fixture *testdaemon.Fixture, changes []func(*daemon.Config),
 	r.KVClient, r.LeaseClient = pb.NewKVClient(r.conn), pb.NewLeaseClient(r.conn)
 }
 
-func (r *rig) Write(line []byte) (int, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.log.Write(line)
-}
-
 // logged counts a text in the daemon's log.
-func (r *rig) logged(text string) int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return strings.Count(r.log.String(), text)
-}
+func (r *rig) logged(text string) int { return strings.Count(r.log.String(), text) }
 
 func (r *rig) server() (s *server) {
 	testwait.Until(r.t, func() bool {
@@ -221,13 +207,7 @@ func (r *rig) lease() int64 { return must(r.LeaseGrant(r.ctx, &pb.LeaseGrantRequ
 
 // watch opens a stream with one watcher, and waits until that exists.
 func (r *rig) watch(ctx context.Context, create *pb.WatchCreateRequest) pb.Watch_WatchClient {
-	r.t.Helper()
-	w := must(pb.NewWatchClient(r.conn).Watch(ctx))
-	_ = w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}})
-	if first := must(w.Recv()); !first.Created || first.Canceled {
-		r.t.Fatalf("the first answer is %v", first)
-	}
-	return w
+	return watchOn(ctx, r.conn, create)
 }
 
 // request sends a request in HTTP. header has names and values in turn.

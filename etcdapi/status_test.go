@@ -14,9 +14,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -24,6 +22,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -73,8 +72,8 @@ func TestCutOffDaemon(t *testing.T) {
 func TestStatusOverTime(t *testing.T) { synctest.Test(t, statusOverTime) }
 
 func statusOverTime(t *testing.T) {
-	r := &rig{}
-	s := &server{EtcdPort: &setup.EtcdPort{}, log: slog.New(slog.NewTextHandler(r, nil)), started: make(chan struct{})}
+	var log testtext.Buffer
+	s := &server{EtcdPort: &setup.EtcdPort{}, log: slog.New(slog.NewTextHandler(&log, nil)), started: make(chan struct{})}
 	m, failed := s.newMajority(), errors.Join(dataserver.ErrFailed)
 	for i, c := range []struct {
 		err                       error
@@ -94,7 +93,7 @@ func statusOverTime(t *testing.T) {
 	} {
 		m.since = time.Now().Add(-c.away)
 		m.note(&dataserver.PortStatus{Err: c.err})
-		st, lines := s.status.Load(), r.logged("\n")
+		st, lines := s.status.Load(), strings.Count(log.String(), "\n")
 		over := st.connected.Err() != nil
 		if m.hasStarted != c.started || st.isCutOff != c.isCutOff || over != c.isOver || lines != c.lines {
 			t.Errorf("step %d: got %v, %v, %v, %d; want %+v", i, m.hasStarted, st.isCutOff, over, lines, c)
@@ -177,9 +176,7 @@ func TestAddressForProbes(t *testing.T) {
 	want("GET", "/metrics", 200, "etcd_server_has_leader")
 	want("POST", "/v3/kv/range", 404, "an address of EtcdListen")
 	want("POST", "/v3beta/kv/range", 404, "an address of EtcdListen")
-	conn := must(grpc.NewClient(address, grpc.WithTransportCredentials(insecure.NewCredentials())))
-	defer conn.Close()
-	err := getting(r.ctx, conn)()
+	err := getting(r.ctx, dialUntil(r.ctx, address, nil))()
 	if status.Code(err) != codes.NotFound {
 		t.Errorf("PROBES-ONLY: a call in gRPC ends with %v", err)
 	}

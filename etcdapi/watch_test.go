@@ -24,8 +24,10 @@ import (
 )
 
 // watchOn opens a stream with one watcher on a connection, and waits until that exists.
-func watchOn(ctx context.Context, conn *grpc.ClientConn, create *pb.WatchCreateRequest) pb.Watch_WatchClient {
-	w := must(pb.NewWatchClient(conn).Watch(ctx))
+func watchOn(ctx context.Context, conn grpc.ClientConnInterface, create *pb.WatchCreateRequest,
+	options ...grpc.CallOption,
+) pb.Watch_WatchClient {
+	w := must(pb.NewWatchClient(conn).Watch(ctx, options...))
 	must(0, w.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: create}}))
 	first := must(w.Recv())
 	if !first.Created || first.Canceled {
