@@ -14,8 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -189,6 +189,7 @@ func addressOf(name rune) netip.AddrPort {
 
 // start starts daemons, and gives them time to catch up. It sends no update.
 func (c *cluster) start(names string) {
+	const etcdPort = 2379
 	for _, name := range names {
 		cfg := daemon.Config{Name: string(name), Bind: addressOf(name), EtcdListen: "127.0.0.1:0"}
 		cfg.DataInMemory = c.dir == ""
@@ -199,14 +200,21 @@ func (c *cluster) start(names string) {
 			cfg.Voters = append(cfg.Voters, string(voter))
 			cfg.Peers = append(cfg.Peers, addressOf(voter))
 		}
-		port := &pipes{accepted: make(chan net.Conn), closed: make(chan struct{})}
+		h := c.fixture.Host(cfg.Bind)
 		d := c.fixture.StartLoaded(cfg, func(s *setup.Config) {
-			s.ListenEtcd = func(string, string) (net.Listener, error) { return port, nil }
+			s.ListenEtcd = func(string, string) (net.Listener, error) {
+				h.Net.Lock()
+				defer h.Net.Unlock()
+				return h.ListenForDaemon(etcdPort)
+			}
 		})
+		dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+			return h.Dial(ctx, net.JoinHostPort(h.Name, strconv.Itoa(etcdPort)))
+		}
 		conn, err := d.Dial(c.t.Context(), client.WithMembership(false))
 		check(c.t, err)
 		c.t.Cleanup(func() { conn.Close() })
-		web := &http.Client{Transport: &http.Transport{DialContext: port.dial}}
+		web := &http.Client{Transport: &http.Transport{DialContext: dial}}
 		c.members[name] = &member{d, caller{t: c.t, conn: conn, web: web, url: d.EtcdURL()}}
 	}
 	time.Sleep(5 * time.Second)
@@ -262,42 +270,3 @@ func (c *cluster) wantRound(m *member, want int) {
 		c.t.Errorf("LOST: the state machine at %s has made %d operations, want %d", m.Name(), got, want)
 	}
 }
-
-// pipes is etcd's port in virtual time.
-type pipes struct {
-	accepted chan net.Conn
-	closed   chan struct{}
-	once     sync.Once
-}
-
-func (p *pipes) Addr() net.Addr { return net.TCPAddrFromAddrPort(addressOf(1)) }
-
-func (p *pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.accepted:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (p *pipes) Close() error {
-	p.once.Do(func() { close(p.closed) })
-	return nil
-}
-
-func (p *pipes) dial(context.Context, string, string) (net.Conn, error) {
-	near, far := net.Pipe()
-	select {
-	case p.accepted <- tcpPipe{far}:
-		return near, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// tcpPipe is a pipe whose ends have addresses of TCP.
-type tcpPipe struct{ net.Conn }
-
-func (tcpPipe) LocalAddr() net.Addr  { return net.TCPAddrFromAddrPort(addressOf(1)) }
-func (tcpPipe) RemoteAddr() net.Addr { return net.TCPAddrFromAddrPort(addressOf(2)) }
