@@ -5,6 +5,7 @@ package repolint
 import (
 	"fmt"
 	"go/ast"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -109,12 +110,7 @@ func checkCompat(catalogue map[string][][2]int) func(t *tree) []problem {
 				}
 			}
 		}
-		left := make([]string, 0, len(open))
-		for r := range open {
-			left = append(left, r)
-		}
-		slices.Sort(left)
-		for _, r := range left {
+		for _, r := range slices.Sorted(maps.Keys(open)) {
 			out = append(out, problem{compatFile, 0, r + ": no such row"})
 		}
 		return out

@@ -81,11 +81,9 @@ func (t *tree) impure(f *file) []problem {
 			local[name] = p
 		}
 	}
-	for _, g := range f.syntax.Comments {
-		for _, c := range g.List {
-			if strings.HasPrefix(c.Text, "//go:linkname") {
-				bad(c.Pos(), "go:linkname")
-			}
+	for _, c := range comments(f) {
+		if strings.HasPrefix(c.Text, "//go:linkname") {
+			bad(c.Pos(), "go:linkname")
 		}
 	}
 	ast.Inspect(f.syntax, func(n ast.Node) bool {

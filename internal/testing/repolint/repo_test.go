@@ -26,10 +26,8 @@ type file struct {
 	path string
 	data []byte
 
-	// For Go files: the syntax tree, and why there is none if the file does not parse. A tree is kept as far as the
-	// parser came.
-	syntax   *ast.File
-	parseErr error
+	// For Go files: the syntax tree. If the file does not parse, the tree is kept as far as the parser came.
+	syntax *ast.File
 }
 
 // A tree is a set of files, sorted by path: the repository, or a few lines made up by a test.
@@ -53,7 +51,7 @@ func newTree(module string) *tree {
 func (t *tree) add(name string, data []byte) {
 	f := &file{path: name, data: data}
 	if strings.HasSuffix(name, ".go") {
-		f.syntax, f.parseErr = parser.ParseFile(t.fset, name, data, parser.ParseComments|parser.SkipObjectResolution)
+		f.syntax, _ = parser.ParseFile(t.fset, name, data, parser.ParseComments|parser.SkipObjectResolution)
 	}
 	t.files = append(t.files, f)
 	t.byPath[name] = f
@@ -145,23 +143,8 @@ func (p problem) String() string {
 	return fmt.Sprintf("%s:%d: %s", p.path, p.line, p.text)
 }
 
-// root returns the directory of the repository: the nearest one upwards with a go.mod.
-func root() (string, error) {
-	dir, err := os.Getwd()
-	if err != nil {
-		return "", err
-	}
-	for {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir, nil
-		}
-		up := filepath.Dir(dir)
-		if up == dir {
-			return "", fmt.Errorf("no go.mod above the working directory")
-		}
-		dir = up
-	}
-}
+// root returns the directory of the repository. Tests run in the directory of their package.
+func root() (string, error) { return filepath.Abs("../../..") }
 
 // load reads the repository once for all tests. It ignores names that start with a dot, except .ci and the dot files at
 // the top.
