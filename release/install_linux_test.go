@@ -5,8 +5,6 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -91,7 +89,7 @@ func TestDebian(t *testing.T) {
 		h.run(`evensong kv put notes/first early`)
 		const listens = `grep -i ':094B 0*:0000 0A' /proc/net/tcp*` // at port 2379
 		h.run(`! ` + listens)
-		h.run(commands(t, "## Enable etcd's API", 1)[0])
+		h.run(commands(t, "install.md", "## Enable etcd's API", 1)[0])
 		h.await(`journalctl -u evensong | grep "etcd's clients is ready"`)
 		h.expect(listens, "0100007F:094B")
 		h.run(`test ! -e /bin/kill; systemctl reload evensong`)
@@ -124,27 +122,9 @@ func (h *host) install(which string) {
 	h.await(`evensong status | grep 'accepts updates'`)
 }
 
-// commands returns the blocks of commands below a heading of install.md.
-func commands(t *testing.T, heading string, want int) []string {
-	page, err := os.ReadFile("../docs/install.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), heading)
-	section, _, _ = strings.Cut(section, "\n## ")
-	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(section, -1)
-	if len(blocks) != want {
-		t.Fatalf("install.md has %d blocks of commands below %q, want %d", len(blocks), heading, want)
-	}
-	for i, block := range blocks {
-		blocks[i] = strings.ReplaceAll("\n"+block, "\n    ", "\n")
-	}
-	return blocks
-}
-
 // manual returns the commands of install.md for three hosts.
 func manual(t *testing.T) (makeKey, configure, try string) {
-	blocks := commands(t, "## From one host to three", 3)
+	blocks := commands(t, "install.md", "## From one host to three", 3)
 	return blocks[0], blocks[1], blocks[2]
 }
 

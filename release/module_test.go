@@ -34,6 +34,24 @@ func script(t *testing.T, dir, commands string, args ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// commands returns the blocks of commands below a heading of a page of the manual.
+func commands(t *testing.T, name, heading string, want int) []string {
+	page, err := os.ReadFile("../docs/" + name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), heading)
+	section, _, _ = strings.Cut(section, "\n## ")
+	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(section, -1)
+	if len(blocks) != want {
+		t.Fatalf("%s has %d blocks of commands below %q, want %d", name, len(blocks), heading, want)
+	}
+	for i, block := range blocks {
+		blocks[i] = strings.ReplaceAll("\n"+block, "\n    ", "\n")
+	}
+	return blocks
+}
+
 // commitAll makes dir a repository with the files of source, committed or not. The user's settings of git do not apply.
 func commitAll(t *testing.T, dir, source string) {
 	t.Helper()
@@ -54,17 +72,8 @@ func TestFetch(t *testing.T) {
 		testlong.Test(t, "git, and long builds")
 	}
 	const host, version = "forge.test/team", "0.2.0"
-	page, err := os.ReadFile("../docs/client-go.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "## Depend on Evensong")
-	section, _, _ = strings.Cut(section, "\n## ")
-	ways := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(strings.NewReplacer(
-		"HOST/PATH", host+"/copy.git", "HOST/evensong.git", host+"/evensong.git").Replace(section), -1)
-	if len(ways) != 2 {
-		t.Fatalf("client-go.md shows %d ways to depend on Evensong, want 2", len(ways))
-	}
+	ways := commands(t, "client-go.md", "## Depend on Evensong", 2)
+	atForge := strings.NewReplacer("HOST/PATH", host+"/copy.git", "HOST/evensong.git", host+"/evensong.git")
 	ports := []string{ // the same two ways for the module etcdapi
 		"go mod edit -require evensong/etcdapi@v0.0.0 -replace evensong/etcdapi=" + host + "/evensong.git/etcdapi@v" +
 			version + "; go get evensong/etcdapi@v0.0.0",
@@ -76,7 +85,7 @@ func TestFetch(t *testing.T) {
 	commitAll(t, source, "..")
 	t.Chdir(source)
 	script(t, source, `git tag "$1"; git tag "etcdapi/$1"`, "v"+version)
-	err = moduleCopy(dist, host+"/copy.git", version)
+	err := moduleCopy(dist, host+"/copy.git", version)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +101,7 @@ func TestFetch(t *testing.T) {
 	for i, module := range []string{ownModule, host + "/copy.git"} {
 		dir := t.TempDir()
 		script(t, dir, `go mod init app; sed "s#\"evensong/#\"$2/#" "$1/examples/counter/main.go" >main.go
-			`+ways[i]+`go build -o counter .`, source, module)
+			`+atForge.Replace(ways[i])+`go build -o counter .`, source, module)
 		count(t, filepath.Join(dir, "counter"))
 		checkNoEtcd(t, dir)
 		script(t, dir, `printf 'package main\nimport _ "%s/etcdapi"\n' "$1" >port.go
