@@ -166,7 +166,8 @@ func getting(ctx context.Context, c *grpc.ClientConn) func() error {
 
 func putting(ctx context.Context, c *grpc.ClientConn, previous bool) func() error {
 	return func() error {
-		return failure(pb.NewKVClient(c).Put(ctx, &pb.PutRequest{Key: []byte("k"), Value: []byte("1"), PrevKv: previous}))
+		put := &pb.PutRequest{Key: []byte("k"), Value: []byte("1"), PrevKv: previous}
+		return failure(pb.NewKVClient(c).Put(ctx, put))
 	}
 }
 

@@ -73,7 +73,8 @@ func TestStatusOverTime(t *testing.T) { synctest.Test(t, statusOverTime) }
 
 func statusOverTime(t *testing.T) {
 	var log testtext.Buffer
-	s := &server{EtcdPort: &setup.EtcdPort{}, log: slog.New(slog.NewTextHandler(&log, nil)), started: make(chan struct{})}
+	logger := slog.New(slog.NewTextHandler(&log, nil))
+	s := &server{EtcdPort: &setup.EtcdPort{}, log: logger, started: make(chan struct{})}
 	m, failed := s.newMajority(), errors.Join(dataserver.ErrFailed)
 	for i, c := range []struct {
 		err                       error
