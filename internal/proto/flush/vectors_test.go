@@ -3,48 +3,17 @@
 package flush
 
 import (
-	"encoding/hex"
-	"encoding/json"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"evensong/internal/proto/frame"
+	"evensong/internal/testing/conformance"
 )
 
 // The captures 23 to 26 are conversations of Spread's flush_user with its daemon. A machine plays each session of them.
 // It gets the daemon's messages, and its user acts like the recorded one. The machine must send the captured bytes.
 // Sessions continue through all four files.
-
-type vector struct {
-	Name    string
-	Records []struct {
-		Seq                        int
-		Connection, Dir, Kind, Hex string
-	}
-}
-
-func loadVectors(t testing.TB) (all []vector) {
-	t.Helper()
-	for _, prefix := range []string{"23", "24", "25", "26"} {
-		files, _ := filepath.Glob(filepath.Join("..", "..", "..", "testdata", "vectors", prefix+"-*.json"))
-		if len(files) != 1 {
-			t.Fatalf("vector %s: found %v", prefix, files)
-		}
-		b, err := os.ReadFile(files[0])
-		if err != nil {
-			t.Fatal(err)
-		}
-		var v vector
-		if err := json.Unmarshal(b, &v); err != nil {
-			t.Fatal(err)
-		}
-		all = append(all, v)
-	}
-	return all
-}
 
 // encode is the frame that a client sends for s.
 func encode(private string, s Send) []byte {
@@ -129,7 +98,7 @@ func playVectors(t *testing.T, swap bool) {
 	machines := map[string]*Machine{}
 	unsent := map[string][]Send{} // what machines want to send and the capture has not shown yet
 	var seen []string
-	for _, v := range loadVectors(t) {
+	for _, v := range conformance.Captures(t, "../../..")[22:26] {
 		for _, r := range v.Records {
 			if r.Kind != "message" {
 				continue
@@ -141,10 +110,7 @@ func playVectors(t *testing.T, swap bool) {
 				m = machine(t, Config{Private: private})
 				machines[user] = m
 			}
-			b, err := hex.DecodeString(r.Hex)
-			if err != nil {
-				t.Fatal(err)
-			}
+			b := []byte(r.Bytes)
 			var fx Effects
 			if r.Dir == "daemon->client" {
 				deliver(t, m, b, swap, &fx)
