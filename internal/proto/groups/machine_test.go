@@ -15,11 +15,7 @@ import (
 // Learning. d2 is a member of the configuration in Stable, Exchange and Learning.
 func inState(t *testing.T, s State) (*Machine, *cluster) {
 	if s == Fresh {
-		c := &cluster{t: t, ds: map[string]*node{}, x: transcript{ids: map[string]string{}, lines: map[string][]string{}}}
-		for i, n := range []string{"d1", "d2"} {
-			id := evs.ProcID{Rank: uint16(i + 1), Name: n, Inc: evs.Incarnation(0x1000 + i)}
-			c.ds[n] = &node{c: c, id: id, m: New(Config{Me: id}), users: map[uint64]string{}}
-		}
+		c := freshCluster(t, "d1", "d2")
 		c.ds["d1"].open("a", true)
 		return c.ds["d1"].m, c
 	}

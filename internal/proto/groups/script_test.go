@@ -4,6 +4,7 @@ package groups
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -36,13 +37,8 @@ func merged(t *testing.T) *cluster {
 // appearance.
 func (c *cluster) expect(want string) {
 	c.t.Helper()
-	var names []string
-	for n := range c.x.lines {
-		names = append(names, n)
-	}
-	slices.Sort(names)
 	var got []string
-	for _, n := range names {
+	for _, n := range slices.Sorted(maps.Keys(c.x.lines)) {
 		for _, l := range c.x.lines[n] {
 			got = append(got, n+": "+l)
 		}

@@ -12,16 +12,8 @@ import (
 
 // Step tests for docs/protocol/groups.md.
 
-// 1. On the transitional configuration, groups that lose members are signalled, once, and no others.
-func TestStep1Signal(t *testing.T) {
-	c := merged(t)
-	c.deliver("d1", evs.Agreed, appendJoin(nil, 1, "a", "h"), "d1", "d2", "d3")
-	c.x.lines = map[string][]string{}
-	c.transitional("d1", "d2")
-	c.expect(`
-		#a#d1: signal g v3
-		#b#d2: signal g v3`)
-}
+// 1. On the transitional configuration, groups that lose members are signalled, once, and no others. See
+// TestUntouchedGroupInTransition.
 
 // begin is beginDigests, and delivers the digests. It returns the states.
 func begin(t *testing.T) (*cluster, map[string][]Submit) {

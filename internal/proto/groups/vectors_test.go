@@ -3,45 +3,28 @@
 package groups
 
 import (
-	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/conformance"
 )
 
-type vectorRecord struct {
-	Connection, Dir, Kind string
-	Decoded               struct {
-		Type       string
-		Sender     string
-		Groups     []string
-		DataText   string `json:"data_text"`
-		Membership *struct {
-			Gid  []uint32
-			Sets [][]string `json:"vs_sets"`
-			Mine int        `json:"local_vs_index"`
-		}
-		Transition *struct{ Gid []uint32 }
-	}
-}
-
-// text is a record in the format of transcript, with names instead of ids.
-func (r *vectorRecord) text(ids map[string]string) string {
+// recordText returns a record in the format of transcript, with names instead of ids.
+func recordText(r *conformance.Record, ids map[string]string) string {
 	d := &r.Decoded
-	id := func(gid []uint32) string { return rename(ids, fmt.Sprint(gid)) }
+	id := func(gid [3]uint32) string { return rename(ids, fmt.Sprint(gid)) }
 	switch {
 	case d.Membership != nil:
 		cause := map[string]string{"1100": "join", "1200": "leave", "1400": "disconnect", "1800": "network"}[d.Type[len(d.Type)-4:]]
-		return viewText(d.Sender, id(d.Membership.Gid), cause, d.Groups, d.Membership.Sets, d.Membership.Mine)
+		return viewText(d.Sender, id(d.Membership.GID), cause, d.Groups, d.Membership.Sets, *d.Membership.Local)
 	case d.Transition != nil:
-		return fmt.Sprint("signal ", d.Sender, " ", id(d.Transition.Gid))
+		return fmt.Sprint("signal ", d.Sender, " ", id(d.Transition.GID))
 	}
-	return fmt.Sprint("data ", d.Sender, d.Groups, d.DataText)
+	return fmt.Sprint("data ", d.Sender, d.Groups, string(d.Data))
 }
 
 func viewText(group, id, cause string, members []string, sets [][]string, mine int) string {
@@ -112,12 +95,19 @@ type node struct {
 	ring  evs.RingID
 }
 
-func newCluster(t *testing.T, names ...string) *cluster {
+// freshCluster returns daemons that have no configuration yet.
+func freshCluster(t *testing.T, names ...string) *cluster {
 	c := &cluster{t: t, ds: map[string]*node{}, x: transcript{ids: map[string]string{}, lines: map[string][]string{}}}
 	for i, n := range names {
 		id := evs.ProcID{Rank: uint16(i + 1), Name: n, Inc: evs.Incarnation(0x1000 + i)}
 		c.ds[n] = &node{c: c, id: id, m: New(Config{Me: id}), users: map[uint64]string{}}
 	}
+	return c
+}
+
+// newCluster returns daemons that are each alone in a configuration.
+func newCluster(t *testing.T, names ...string) *cluster {
+	c := freshCluster(t, names...)
 	for _, n := range names {
 		c.regular(n)
 	}
@@ -182,21 +172,14 @@ func (c *cluster) transitional(names ...string) {
 // regular installs a configuration of the named daemons and lets its exchange end.
 func (c *cluster) regular(names ...string) {
 	c.t.Helper()
-	c.ring++
-	conf := &evs.Configuration{ID: evs.RegularID(evs.RingID{Seq: c.ring, Rep: c.ds[names[0]].id.Inc}), Members: c.ids(names)}
-	for _, n := range names {
-		conf.Origins = append(conf.Origins, c.ds[n].ring)
-	}
+	digests := c.install(names...)
 	type msg struct {
 		from string
 		Submit
 	}
 	var all []msg
 	for _, n := range names {
-		d := c.ds[n]
-		d.ring = conf.ID.New
-		d.m.HandleRegular(conf, evs.DetailDaemons, &d.fx)
-		for _, s := range d.flush() {
+		for _, s := range digests[n] {
 			all = append(all, msg{n, s})
 		}
 	}
@@ -233,59 +216,50 @@ func TestVectors(t *testing.T) {
 	}
 	all := []string{"d1", "d2", "d3"}
 	ids, want := map[string]string{}, map[string][]string{} // over all files: signals name views of the file before
+	captures := conformance.Captures(t, "../../..")
 	for _, step := range []struct {
-		file   string
+		file   int
 		event  func()
 		groups map[string][]string // the daemons that hear each daemon afterwards
 	}{
-		{"19-three-daemons-joins", func() {}, map[string][]string{"d1": all, "d2": all, "d3": all}},
-		{"20-network-partition", func() {
+		{19, func() {}, map[string][]string{"d1": all, "d2": all, "d3": all}},
+		{20, func() {
 			c.transitional("d1")
 			c.transitional("d2", "d3")
 			c.regular("d1")
 			c.regular("d2", "d3")
 		}, map[string][]string{"d1": {"d1"}, "d2": {"d2", "d3"}, "d3": {"d2", "d3"}}},
-		{"21-network-merge-vs-sets", func() {
+		{21, func() {
 			c.transitional("d1")
 			c.transitional("d2", "d3")
 			c.regular(all...)
 		}, map[string][]string{"d1": all, "d2": all, "d3": all}},
-		{"22-network-daemon-crash", func() {
+		{22, func() {
 			c.transitional("d1", "d2")
 			c.regular("d1", "d2")
 		}, map[string][]string{"d1": {"d1", "d2"}, "d2": {"d1", "d2"}}},
 	} {
-		text, err := os.ReadFile(filepath.Join("..", "..", "..", "testdata", "vectors", step.file+".json"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var v struct{ Records []vectorRecord }
-		if err := json.Unmarshal(text, &v); err != nil {
-			t.Fatal(err)
-		}
 		step.event()
-		for _, r := range v.Records {
+		for _, r := range captures[step.file-1].Records {
 			user, daemon, _ := strings.Cut(r.Connection, "@")
 			if r.Kind != "message" {
 				continue
 			}
 			if r.Dir == "daemon->client" {
 				name := "#" + user + "#" + daemon
-				want[name] = append(want[name], r.text(ids))
+				want[name] = append(want[name], recordText(&r, ids))
 				continue
 			}
 			var payload []byte
 			if strings.HasSuffix(r.Decoded.Type, "10000") {
 				payload = appendJoin(nil, sessions[r.Connection], user, r.Decoded.Groups[0])
 			} else {
-				payload = AppendData(nil, &Data{
-					Session: sessions[r.Connection], Sender: user, Groups: [][]byte{[]byte(r.Decoded.Groups[0])}, Body: []byte(r.Decoded.DataText),
-				})
+				payload = mcast(sessions[r.Connection], user, string(r.Decoded.Data), 0, r.Decoded.Groups[0])
 			}
 			c.deliver(daemon, evs.Agreed, payload, step.groups[daemon]...)
 		}
 		if got := c.x.lines; !sameTranscript(got, want) {
-			t.Fatalf("%s:\n%s", step.file, diff(got, want))
+			t.Fatalf("%s:\n%s", captures[step.file-1].Name, diff(got, want))
 		}
 	}
 }
@@ -293,13 +267,9 @@ func TestVectors(t *testing.T) {
 // sameTranscript compares up to a renaming of ids.
 func sameTranscript(a, b map[string][]string) bool {
 	fold := func(m map[string][]string) string {
-		var keys, out []string
-		for k := range m {
-			keys = append(keys, k)
-		}
-		slices.Sort(keys)
+		var out []string
 		ids := map[string]string{}
-		for _, k := range keys {
+		for _, k := range slices.Sorted(maps.Keys(m)) {
 			for _, l := range m[k] {
 				f := strings.SplitN(l, " ", 4)
 				if f[0] == "view" || f[0] == "signal" {
