@@ -19,7 +19,6 @@ import (
 // seeded returns a cluster whose daemons know only the address of daemon 0.
 func seeded(t *testing.T, seed uint64, n int) *cluster {
 	c := newCluster(t, seed, n)
-	c.quiet = true
 	c.tweak = func(_ int, cfg *Config) { cfg.Peers = []netip.AddrPort{virtual.Address(0)} }
 	return c
 }
@@ -84,14 +83,12 @@ func TestLyingLists(t *testing.T) {
 		for _, listed := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%d named, list %v", named, listed), func(t *testing.T) {
 				c := newCluster(t, 1, 3)
-				c.quiet = true
 				c.tweak = func(_ int, cfg *Config) {
 					if cfg.Facts = []byte(strings.Repeat("f", 500)); listed {
 						cfg.Listed = []string{"d00", "d01", "d02"}
 					}
 				}
-				c.startAll(0)
-				c.within(2*time.Second, "start", func() bool { return c.together(0, 1, 2) })
+				c.form(0, 2*time.Second)
 				j, length := lie(named, func(i int) netip.AddrPort {
 					if i%2 == 1 {
 						return victim // several names for one address
@@ -127,8 +124,7 @@ func TestLyingLists(t *testing.T) {
 // An address that answers for a daemon of a ring must show it before packets for that daemon go there.
 func TestAddressMustAnswer(t *testing.T) {
 	c := seeded(t, 1, 3)
-	c.startAll(0)
-	c.within(2*time.Second, "start", func() bool { return c.together(0, 1, 2) })
+	c.form(0, 2*time.Second)
 	d := c.nodes[0]
 	victim := netip.MustParseAddrPort("10.99.0.1:7")
 	j, _ := lie(0, nil, true)

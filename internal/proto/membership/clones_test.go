@@ -26,20 +26,13 @@ const (
 // original, and has not started. No other daemon has its address. The seed decides whether both are placed.
 func withClone(t *testing.T, seed uint64) *cluster {
 	c := newCluster(t, seed, 5)
-	c.quiet = true
 	c.twinOf = map[int]int{clone: original}
 	c.tweak = func(i int, cfg *Config) {
 		cfg.Placed = seed&1 != 0
 		cfg.Peers = cfg.Peers[:clone]
 		cfg.Facts = []byte("some facts")
 	}
-	c.judge = func(d *daemon, conf *evs.Configuration) {
-		var standing packet.Standing
-		if peers.HasQuorum([]string{"d00", "d01", "d02"}, conf.Members) {
-			standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: conf.ID.New.Seq}
-		}
-		c.After(2*time.Millisecond, func() { d.m.SetStanding(standing) })
-	}
+	c.judge = tellStanding
 	for i := range clone {
 		c.start(i)
 	}
@@ -47,6 +40,15 @@ func withClone(t *testing.T, seed uint64) *cluster {
 	c.Pass(time.Second)
 	c.stored["d04"] = c.stored["d01"]
 	return c
+}
+
+// tellStanding stands in for the replica of d. The first three names are the voters.
+func tellStanding(d *daemon, conf *evs.Configuration) {
+	var standing packet.Standing
+	if peers.HasQuorum(names(0, 1, 2), conf.Members) {
+		standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: conf.ID.New.Seq}
+	}
+	d.c.After(2*time.Millisecond, func() { d.m.SetStanding(standing) })
 }
 
 // apart cuts some daemons off from the others.
@@ -58,9 +60,7 @@ func (c *cluster) apart(side ...int) {
 func (c *cluster) keeps(holder, other int) {
 	c.t.Helper()
 	c.Pass(8 * time.Second)
-	at := c.Now
-	c.Pass(3 * time.Second)
-	c.calm(at, "NAMES: at rest", 0, holder, 2, 3)
+	c.staysCalm(3*time.Second, "NAMES: at rest", 0, holder, 2, 3)
 	if !c.together(0, holder, 2, 3) || !c.nodes[other].m.name.waiting {
 		c.dump()
 		c.t.Fatalf("NAMES: d%02d does not keep the name", holder)
@@ -194,9 +194,7 @@ func TestPlacedWinsAgainstQuorum(t *testing.T) {
 func (c *cluster) settles() {
 	c.t.Helper()
 	c.Pass(10 * time.Second)
-	at := c.Now
-	c.Pass(5 * time.Second)
-	c.calm(at, "NAMES: at rest", 0, 2, 3)
+	c.staysCalm(5*time.Second, "NAMES: at rest", 0, 2, 3)
 	if !c.together(0, original, 2, 3) && !c.together(0, clone, 2, 3) {
 		c.dump()
 		c.t.Fatal("NAMES: neither daemon has the name")

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testseed"
 )
 
 // cluster runs machines in virtual time over an unreliable network. A stub replaces package order. It passes a token
@@ -37,7 +38,6 @@ type cluster struct {
 	writes  map[int]time.Duration  // how much longer stores take than usual
 	digest  uint64                 // of all packets sent, in order
 	sends   int
-	quiet   bool
 }
 
 // daemon is one incarnation.
@@ -120,6 +120,13 @@ func (c *cluster) startAll(spread time.Duration) {
 		c.After(time.Duration(c.Rand.Int64N(int64(spread)+1)), func() { c.start(i) })
 	}
 	c.Pass(spread + 1)
+}
+
+// form starts all daemons within spread, and requires one ring within limit.
+func (c *cluster) form(spread, limit time.Duration) {
+	c.t.Helper()
+	c.startAll(spread)
+	c.within(limit, "start", func() bool { return c.together(c.all()...) })
 }
 
 func (c *cluster) kill(i int) { c.nodes[i].dead, c.Hosts[i] = true, nil }
@@ -400,9 +407,21 @@ func (d *daemon) install(conf *evs.Configuration) {
 	if c.judge != nil {
 		c.judge(d, conf)
 	}
-	if testing.Verbose() && !c.quiet {
+	if testing.Verbose() && !testseed.Several() { // a developer repeats one seed
 		c.t.Logf("%v d%02d installs %v with %d: %v", c.Now, d.i, ring, len(members), members)
 	}
+}
+
+// suspect tells d that a member cannot receive.
+func (d *daemon) suspect(member *daemon) {
+	d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, member.id, ReasonFailedToReceive, fx) })
+}
+
+// leave shuts d down in order, and stops its ring.
+func (d *daemon) leave() {
+	d.input(d.m.Leave)
+	d.on = false
+	d.epoch++
 }
 
 func (d *daemon) pause() { d.isPaused = true }

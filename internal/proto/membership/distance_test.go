@@ -57,7 +57,6 @@ func TestFailureBlamesSlowMember(t *testing.T) {
 // The second daemon of a name learns that the name is taken, although the refusals need longer than its first claim.
 func TestDistantTwinWaits(t *testing.T) {
 	c := newCluster(t, 1, 2)
-	c.quiet = true
 	c.Delay = 150 * time.Millisecond
 	c.twinOf = map[int]int{1: 0}
 	c.tweak = func(i int, cfg *Config) { cfg.Placed = i == 0 }

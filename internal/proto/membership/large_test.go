@@ -48,18 +48,27 @@ func TestLargeClusterJoins(t *testing.T) {
 // A daemon that cannot receive forms its ring of one long before the others agree. It must not return before they have
 // installed a ring without it, or they would never hold it back (LIVE-6).
 func TestLargeClusterWithDeafMember(t *testing.T) {
-	const n = 24
-	c := startedCluster(t, n, nil)
-	deaf, begin := c.nodes[n-1], c.Now
-	c.Drop = func(from, to int, _ *packet.Send) bool { // the others need a few rounds of Joins
-		return from == 1 && to == 0 && c.Now < begin+70*time.Millisecond
-	}
-	deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
-	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
-	if c.nodes[0].m.table.Members.Len() != n-1 {
-		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.table.Members.Len())
-	}
+	c := startedCluster(t, 24, nil)
+	c.delayAgreement()
+	c.excludeLast(c.nodes[23])
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
+}
+
+// delayAgreement makes the daemons need a few rounds of Joins for the next ring.
+func (c *cluster) delayAgreement() {
+	end := c.Now + 70*time.Millisecond
+	c.Drop = func(from, to int, _ *packet.Send) bool { return from == 1 && to == 0 && c.Now < end }
+}
+
+// excludeLast lets d suspect the last daemon, and requires that the next ring lacks one member.
+func (c *cluster) excludeLast(d *daemon) {
+	c.t.Helper()
+	begin, last := c.Now, len(c.nodes)-1
+	d.suspect(c.nodes[last])
+	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
+	if members := c.nodes[0].m.table.Members.Len(); members != last {
+		c.t.Errorf("LIVE-6: the next ring has %d members", members)
+	}
 }
 
 // The others may miss the deaf daemon's Join and probes. They then notice its absence by the token timeout (LIVE-6).
@@ -68,11 +77,7 @@ func TestDeafMemberLeavesUnheard(t *testing.T) {
 	c := startedCluster(t, n, nil)
 	deaf, begin := c.nodes[n-1], c.Now
 	c.Drop = func(from, _ int, _ *packet.Send) bool { return from == n-1 && c.Now < begin+deaf.m.timers.Stall }
-	deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
-	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
-	if c.nodes[0].m.table.Members.Len() != n-1 {
-		t.Errorf("LIVE-6: the next ring has %d members", c.nodes[0].m.table.Members.Len())
-	}
+	c.excludeLast(deaf)
 	c.within(3*time.Second, "return", func() bool { return c.together(c.all()...) })
 }
 
@@ -87,7 +92,7 @@ func TestDeafMemberReturn(t *testing.T) {
 			}
 		})
 		deaf := c.nodes[n-1]
-		deaf.input(func(now time.Duration, fx *Effects) { deaf.m.Suspect(now, deaf.id, ReasonFailedToReceive, fx) })
+		deaf.suspect(deaf)
 		c.Pass(slowest)
 		if c.together(c.all()...) {
 			t.Errorf("LIVE-6: %d daemons: the deaf one is back before the token timeout", n)
@@ -147,15 +152,8 @@ func TestLargeClusterVeto(t *testing.T) {
 	const n = 24
 	// This back-off is below a round of Joins, as the default is among 128 daemons.
 	c := startedCluster(t, n, func(_ int, cfg *Config) { cfg.BackoffMin = 5 * time.Millisecond })
-	d, begin := c.nodes[3], c.Now
-	c.Drop = func(from, to int, _ *packet.Send) bool {
-		return from == 1 && to == 0 && c.Now < begin+70*time.Millisecond
-	}
-	d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, c.nodes[n-1].id, ReasonFailedToReceive, fx) })
-	c.within(time.Second, "next ring", func() bool { return c.installsSince(0, begin) > 0 })
-	if members := c.nodes[0].m.table.Members.Len(); members != n-1 {
-		t.Errorf("LIVE-6: the next ring has %d members", members)
-	}
+	c.delayAgreement()
+	c.excludeLast(c.nodes[3])
 }
 
 // A member stays heard although its first probes in a new ring are lost.

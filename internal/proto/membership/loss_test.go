@@ -3,7 +3,6 @@
 package membership
 
 import (
-	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -18,9 +17,7 @@ import (
 func TestLossyDaemon(t *testing.T) {
 	for seed := range testseed.Of(t, 3, 30) {
 		c := newCluster(t, seed, 5)
-		c.quiet = true
-		c.startAll(100 * time.Millisecond)
-		c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
+		c.form(100*time.Millisecond, 2*time.Second)
 		lossy, in, out := int(seed%5), seed%3 != 0, seed%3 != 1
 		c.Drop = func(from, to int, _ *packet.Send) bool {
 			return (in && to == lossy || out && from == lossy) && c.Rand.IntN(2) == 0
@@ -45,7 +42,7 @@ func TestLossyDaemon(t *testing.T) {
 // Each second probe is lost on all links, which would make a single link fail. A slow ring is better than none.
 func TestLossEverywhere(t *testing.T) {
 	c := listedRing(t, 1, 3)
-	c.dropProbes(func(int, int) int { return 2 })
+	c.loseHalf(func(int, int) bool { return true })
 	c.Pass(20 * time.Second)
 	c.within(0, "LOSSY: together", func() bool { return c.together(c.all()...) })
 	since := c.Now
@@ -83,9 +80,7 @@ func TestIntroductionsShowNoLoss(t *testing.T) {
 // Two daemons have no majority without each other, so a veto is of no use.
 func TestLossBetweenTwo(t *testing.T) {
 	c := newCluster(t, 1, 2)
-	c.quiet = true
-	c.startAll(100 * time.Millisecond)
-	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.form(100*time.Millisecond, 2*time.Second)
 	c.Loss = 0.5
 	c.Pass(20 * time.Second)
 	if n := c.vetoes(); n > 0 {
@@ -96,9 +91,9 @@ func TestLossBetweenTwo(t *testing.T) {
 // A daemon that stays in while all links lose packets leaves when only its own links do.
 func TestLossEndsAtTheOthers(t *testing.T) {
 	c := listedRing(t, 1, 3)
-	c.dropProbes(func(int, int) int { return 2 })
+	c.loseHalf(func(int, int) bool { return true })
 	c.Pass(20 * time.Second)
-	c.dropProbes(func(_, to int) int { return []int{2, 0, 0}[to] })
+	c.loseHalf(func(_, to int) bool { return to == 0 })
 	c.within(10*time.Second, "LOSSY: the lossy daemon leaves", func() bool { return c.together(1, 2) })
 }
 
@@ -120,13 +115,7 @@ func TestLostCommitTokensSplitNoRing(t *testing.T) {
 
 // listedRing returns a ring of daemons that all files list.
 func listedRing(t *testing.T, seed uint64, daemons int) *cluster {
-	var names []string
-	for i := range daemons {
-		names = append(names, fmt.Sprintf("d%02d", i))
-	}
-	c := newCluster(t, seed, daemons)
-	c.quiet = true
-	c.tweak = func(_ int, cfg *Config) { cfg.Listed = names }
+	c := listedCluster(t, seed, daemons, daemons)
 	c.startAll(100 * time.Millisecond)
 	c.Pass(time.Second)
 	return c
@@ -167,17 +156,15 @@ func TestFailedLinkBesideLightLoss(t *testing.T) {
 	}
 }
 
-// dropProbes drops every nth Join or probe on a link. A link for which nth returns 0 loses nothing.
-func (c *cluster) dropProbes(nth func(from, to int) int) {
+// loseHalf drops each second Join and probe on some links.
+func (c *cluster) loseHalf(isLossy func(from, to int) bool) {
 	sent := map[[2]int]int{}
 	c.Drop = func(from, to int, s *packet.Send) bool {
-		isMeasured := s.Kind == packet.KindJoin || s.Kind == packet.KindProbe
-		n := nth(from, to)
-		if n == 0 || !isMeasured {
+		if !isLossy(from, to) || (s.Kind != packet.KindProbe && s.Kind != packet.KindJoin) {
 			return false
 		}
 		sent[[2]int{from, to}]++
-		return sent[[2]int{from, to}]%n == 0
+		return sent[[2]int{from, to}]%2 == 0
 	}
 }
 
@@ -206,14 +193,11 @@ func TestLossyDaemonDividesNoMajority(t *testing.T) {
 			}
 			c.Cut = func(from, to int) bool { return x.apart && from == 2 && to == 1 }
 			c.Pass(5 * time.Second)
-			c.dropProbes(func(from, to int) int {
+			c.loseHalf(func(from, to int) bool {
 				if seed%2 == 0 {
 					from, to = to, from
 				}
-				if to == 0 && slices.Contains(x.lossy, from) {
-					return 2
-				}
-				return 0
+				return to == 0 && slices.Contains(x.lossy, from)
 			})
 			c.Pass(20 * time.Second)
 			isRight := func() bool { return c.together(x.want...) || (x.apart && c.together(0, 2)) } // an equal ring
@@ -234,12 +218,7 @@ func TestLossyVoterIsNeeded(t *testing.T) {
 	for _, d := range c.nodes {
 		d.m.table.SetDataVoters([]string{"d00", "d01", "d02"}, true)
 	}
-	c.dropProbes(func(from, to int) int {
-		if from == 0 || to == 0 {
-			return 2
-		}
-		return 0
-	})
+	c.loseHalf(func(from, to int) bool { return from == 0 || to == 0 })
 	c.within(30*time.Second, "LOSSY: out", func() bool { return c.together(1, 2) && c.nodes[0].m.detector.StaysOut() })
 	c.Pass(5 * time.Second)
 	c.nodes[1].m.detector.SetLacksVoters(true)

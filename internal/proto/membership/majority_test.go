@@ -7,14 +7,11 @@ import (
 	"slices"
 	"testing"
 	"time"
-
-	"evensong/internal/proto/packet"
 )
 
 // listedCluster has daemons whose files list the first ones. A daemon beyond those lists all.
-func listedCluster(t *testing.T, daemons, listed int) *cluster {
-	c := newCluster(t, 1, daemons)
-	c.quiet = true
+func listedCluster(t *testing.T, seed uint64, daemons, listed int) *cluster {
+	c := newCluster(t, seed, daemons)
 	c.tweak = func(i int, cfg *Config) {
 		if i < listed {
 			cfg.Peers = cfg.Peers[:listed]
@@ -24,18 +21,6 @@ func listedCluster(t *testing.T, daemons, listed int) *cluster {
 		}
 	}
 	return c
-}
-
-// loseHalf drops each second Join and probe on some links.
-func (c *cluster) loseHalf(isLossy func(from, to int) bool) {
-	sent := map[[2]int]int{}
-	c.Drop = func(from, to int, s *packet.Send) bool {
-		if !isLossy(from, to) || (s.Kind != packet.KindProbe && s.Kind != packet.KindJoin) {
-			return false
-		}
-		sent[[2]int{from, to}]++
-		return sent[[2]int{from, to}]%2 == 0
-	}
 }
 
 // Each veto alone would leave a ring that can commit. Together, or in the order of the file, they leave none.
@@ -53,7 +38,7 @@ func TestVetoesKeepTheBestRing(t *testing.T) {
 		{"voters", 7, []int{0, 1, 3}, []string{"d00", "d01", "d02"},
 			func(from, to int) bool { return from == 1 && to == 0 }, 3},
 	} {
-		c := listedCluster(t, row.daemons, row.daemons)
+		c := listedCluster(t, 1, row.daemons, row.daemons)
 		for _, i := range row.running {
 			c.start(i)
 			c.nodes[i].m.table.SetDataVoters(row.voters, true)
@@ -79,7 +64,7 @@ func TestVetoesKeepTheBestRing(t *testing.T) {
 
 // A daemon that no other file lists has another digest. That does not end the preference.
 func TestPreferenceIgnoresRemovedDaemon(t *testing.T) {
-	c := listedCluster(t, 5, 4)
+	c := listedCluster(t, 1, 5, 4)
 	c.Cut = func(from, to int) bool { return max(from, to) < 4 && from/2 != to/2 }
 	c.startAll(0)
 	c.Pass(5 * time.Second)

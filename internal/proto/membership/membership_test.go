@@ -29,7 +29,6 @@ func TestColdStart(t *testing.T) {
 // coldStart starts n daemons at once. They must be together soon, and stay so.
 func coldStart(t *testing.T, seed uint64, n int) *cluster {
 	c := newCluster(t, seed, n)
-	c.quiet = n > 5
 	c.startAll(100 * time.Millisecond)
 	took := c.within(time.Second, "cold start", func() bool { return c.together(c.all()...) })
 	most := 0
@@ -55,11 +54,8 @@ func TestMerge32(t *testing.T) {
 
 func settled(t *testing.T, seed uint64, n int) *cluster {
 	c := newCluster(t, seed, n)
-	c.quiet = true
-	c.startAll(50 * time.Millisecond)
-	c.within(2*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.form(50*time.Millisecond, 2*time.Second)
 	c.Pass(time.Duration(max(1, 20/n)) * 500 * time.Millisecond)
-	c.quiet = n > 5
 	return c
 }
 
@@ -102,7 +98,6 @@ func TestKillDuringGather(t *testing.T) {
 		k := seed * 7 % 24
 		for _, second := range []int{0, 3} { // the representative, and a member in the middle
 			c := settled(t, k, 5)
-			c.quiet = true
 			c.kill(1)
 			c.Pass(335*time.Millisecond + time.Duration(k)*time.Millisecond)
 			c.kill(second)
@@ -117,7 +112,6 @@ func TestKillDuringGather(t *testing.T) {
 func TestHealConstantGraph(t *testing.T) {
 	for seed := range uint64(5) {
 		c := settled(t, seed, 5)
-		c.quiet = true
 		a, b := int(seed), int(seed+2)%5
 		c.Cut = func(from, to int) bool { return from == a && to == b }
 		c.Pass(6 * time.Second)
@@ -133,9 +127,7 @@ func TestLeave(t *testing.T) {
 	c := settled(t, 1, 5)
 	d := c.nodes[2]
 	at := c.Now
-	d.input(func(now time.Duration, fx *Effects) { d.m.Leave(now, fx) })
-	d.on = false
-	d.epoch++
+	d.leave()
 	took := c.within(50*time.Millisecond, "leave", func() bool { return c.together(0, 1, 3, 4) })
 	t.Log(took)
 	c.Pass(2 * time.Second)
@@ -188,7 +180,6 @@ func TestConstantGraphs(t *testing.T) {
 	for seed := range testseed.Of(t, 5, 40) {
 		n := 3 + int(seed%5)
 		c := settled(t, seed, n)
-		c.quiet = true
 		cut := map[[2]int]bool{}
 		for i := range n {
 			for j := range n {
@@ -259,7 +250,7 @@ func TestSuspect(t *testing.T) {
 	blamed := c.nodes[2]
 	for _, d := range c.nodes {
 		d.on = false
-		d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, blamed.id, ReasonFailedToReceive, fx) })
+		d.suspect(blamed)
 	}
 	c.within(200*time.Millisecond, "suspect", func() bool { return c.together(0, 1, 3) && c.together(2) })
 	c.within(2*time.Second, "second chance", func() bool { return c.together(c.all()...) })
@@ -269,7 +260,6 @@ func TestSuspect(t *testing.T) {
 func schedule(t *testing.T, seed uint64) uint64 {
 	n := 2 + int(seed%8)
 	c := newCluster(t, 1000+seed, n)
-	c.quiet = true
 	c.Loss, c.Dup, c.Jitter = 0.1*c.Rand.Float64(), 0.1, time.Duration(1+c.Rand.IntN(5))*time.Millisecond
 	c.startAll(100 * time.Millisecond)
 	cut := map[[2]int]bool{}
@@ -362,12 +352,6 @@ func TestCausesTold(t *testing.T) {
 			}
 		}
 	}
-	leave := func(c *cluster, i int) {
-		d := c.nodes[i]
-		d.input(func(now time.Duration, fx *Effects) { d.m.Leave(now, fx) })
-		d.on = false
-		d.epoch++
-	}
 	for seed := range testseed.Of(t, 2, 10) {
 		c := settled(t, seed, 5)
 		c.kill(2)
@@ -377,7 +361,7 @@ func TestCausesTold(t *testing.T) {
 		c.within(2*time.Second, "restart", func() bool { return c.together(c.all()...) })
 		everywhere(c, "merge with reachable daemons (d02)", 0, 1, 3, 4)
 		everywhere(c, "start: searching for other daemons (d00 d01 d03 d04)", 2)
-		leave(c, 3)
+		c.nodes[3].leave()
 		c.within(time.Second, "leave", func() bool { return c.together(0, 1, 2, 4) })
 		everywhere(c, "member shut down (d03)", 0, 1, 2, 4)
 		c.kill(0)
@@ -399,7 +383,7 @@ func TestCausesTold(t *testing.T) {
 		c = settled(t, seed, 5)
 		at := c.Now
 		c.kill(1)
-		leave(c, 4)
+		c.nodes[4].leave()
 		c.within(2*time.Second, "crash and leave", func() bool { return c.together(0, 2, 3) })
 		for _, i := range []int{0, 2, 3} {
 			var all []string // in one configuration or in two
@@ -420,7 +404,7 @@ func TestCausesTold(t *testing.T) {
 	for _, i := range []int{0, 1} {
 		d := c.nodes[i]
 		d.on = false
-		d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, c.nodes[2].id, ReasonFailedToReceive, fx) })
+		d.suspect(c.nodes[2])
 	}
 	c.within(time.Second, "suspect", func() bool { return c.together(0, 1, 3) && c.together(2) })
 	everywhere(c, "member could not receive a packet (d02)", 0, 1)
@@ -430,7 +414,7 @@ func TestCausesTold(t *testing.T) {
 	c = settled(t, 1, 4)
 	d := c.nodes[2]
 	d.on = false
-	d.input(func(now time.Duration, fx *Effects) { d.m.Suspect(now, d.id, ReasonFailedToReceive, fx) })
+	d.suspect(d)
 	c.within(time.Second, "own failure", func() bool { return c.together(0, 1, 3) && c.together(2) })
 	everywhere(c, "member could not receive a packet (d02)", 2)
 	everywhere(c, "member is receiving nothing from the other daemons (d02)", 0, 1, 3)

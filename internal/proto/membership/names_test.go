@@ -15,7 +15,6 @@ import (
 // the address from their file.
 func twins(t *testing.T, seed uint64, placed bool) *cluster {
 	c := newCluster(t, seed, 5)
-	c.quiet = true
 	c.twinOf = map[int]int{4: 1}
 	c.tweak = func(i int, cfg *Config) { cfg.Placed = placed && i != 4 }
 	for i := range 4 {
@@ -34,6 +33,14 @@ func (c *cluster) calm(since time.Duration, what string, who ...int) {
 			c.t.Errorf("%s: d%02d installs %d configurations", what, i, n)
 		}
 	}
+}
+
+// staysCalm lets time pass, and reports an error if one of these daemons installs a configuration meanwhile.
+func (c *cluster) staysCalm(length time.Duration, what string, who ...int) {
+	c.t.Helper()
+	since := c.Now
+	c.Pass(length)
+	c.calm(since, what, who...)
 }
 
 // The second daemon of a name waits, which affects only the log. It joins when the first one is gone.
@@ -98,9 +105,7 @@ func TestPlacedWins(t *testing.T) {
 		c.within(4*time.Second, "the twin is in", func() bool { return c.together(0, 2, 3, 4) })
 		c.start(1)
 		c.within(4*time.Second, "the placed one is in", func() bool { return c.together(0, 1, 2, 3) })
-		at := c.Now
-		c.Pass(5 * time.Second)
-		c.calm(at, "a twin that has lost its name", 0, 1, 2, 3)
+		c.staysCalm(5*time.Second, "a twin that has lost its name", 0, 1, 2, 3)
 		if d := c.nodes[4]; !d.m.name.waiting || d.noted(NoteNameTaken) == 0 {
 			t.Errorf("seed %d: the twin does not wait, in state %v", seed, d.m.State())
 		}
@@ -121,9 +126,7 @@ func TestTwinsMeet(t *testing.T) {
 			c.Cut = nil
 			name := fmt.Sprintf("seed %d, placed %v: heal", seed, placed)
 			took := c.within(10*time.Second, name, func() bool { return c.together(0, 1, 2, 3) || !placed && c.together(0, 2, 3, 4) })
-			at := c.Now
-			c.Pass(5 * time.Second)
-			c.calm(at, name, 0, 2, 3)
+			c.staysCalm(5*time.Second, name, 0, 2, 3)
 			t.Log(name, took)
 		}
 	}
@@ -170,7 +173,6 @@ func TestWaitingTwinLeaves(t *testing.T) {
 func TestTwinsBehindCuts(t *testing.T) {
 	for seed := range testseed.Of(t, 2, 8) {
 		c := newCluster(t, seed, 6)
-		c.quiet = true
 		c.twinOf = map[int]int{4: 1}
 		c.tweak = func(i int, cfg *Config) { cfg.Placed = seed%2 == 0 && i != 4 }
 		c.startAll(100 * time.Millisecond)
@@ -182,9 +184,7 @@ func TestTwinsBehindCuts(t *testing.T) {
 		}
 		c.Cut = func(from, to int) bool { return cut[[2]int{from, to}] }
 		c.Pass(30 * time.Second)
-		at := c.Now
-		c.Pass(10 * time.Second)
-		c.calm(at, fmt.Sprintf("seed %d", seed), 0, 1, 2, 3, 4, 5)
+		c.staysCalm(10*time.Second, fmt.Sprintf("seed %d", seed), 0, 1, 2, 3, 4, 5)
 	}
 }
 
@@ -203,8 +203,6 @@ func TestTwinEndsBehindCut(t *testing.T) {
 		c.within(4*time.Second, "the twin", func() bool { return c.together(3, 4) })
 		c.kill(4)
 		c.Pass(20 * time.Second)
-		at := c.Now
-		c.Pass(10 * time.Second)
-		c.calm(at, fmt.Sprintf("seed %d", seed), 0, 1, 2, 3)
+		c.staysCalm(10*time.Second, fmt.Sprintf("seed %d", seed), 0, 1, 2, 3)
 	}
 }

@@ -8,7 +8,6 @@ import (
 
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
-	"evensong/internal/proto/peers"
 	"evensong/internal/sim/virtual"
 )
 
@@ -21,13 +20,7 @@ func withNeighbors(t *testing.T, test func(s *site)) {
 	eachSite(t, []setting{live, live, live, trial, trial, trial}, func(s *site) {
 		s.Loss = 0 // it would change the rings, too
 		s.twinOf = map[int]int{3: 0, 4: 1, 5: 2}
-		s.judge = func(d *daemon, conf *evs.Configuration) {
-			var standing packet.Standing
-			if peers.HasQuorum(daemonNames("012"), conf.Members) {
-				standing = packet.Standing{Kind: packet.QuorumOfSeveral, Ring: conf.ID.New.Seq}
-			}
-			s.After(2*time.Millisecond, func() { d.m.SetStanding(standing) })
-		}
+		s.judge = tellStanding
 		s.run(s.Rand.Perm(6)...)
 		s.meet([]int{0, 1, 2}, []int{3, 4, 5})
 		s.Pass(time.Second)
@@ -64,11 +57,8 @@ func TestMemberFindsEqualName(t *testing.T) {
 	withNeighbors(t, func(s *site) {
 		s.run(4)
 		s.meet([]int{3, 4, 5})
-		d := s.nodes[3]
-		cfg := d.m.cfg
 		s.settings[3].peers = "012345"
-		s.tweak(3, &cfg)
-		d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
+		s.reload(3)
 		s.Pass(3 * time.Second)
 	})
 }
@@ -78,11 +68,8 @@ func TestReturnAfterEqualNameWasAdmitted(t *testing.T) {
 	withNeighbors(t, func(s *site) {
 		s.stop(4)
 		s.meet([]int{3, 5})
-		d := s.nodes[1]
-		cfg := d.m.cfg
 		s.settings[1].peers = "01235"
-		s.tweak(1, &cfg)
-		d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
+		s.reload(1)
 		s.Pass(3 * time.Second)
 		s.run(4)
 	})

@@ -23,7 +23,6 @@ func (d *daemon) noted(k NoteKind) (n int) {
 // When no number is left, no ring is formed, not even one with a lower number.
 func TestLastNumber(t *testing.T) {
 	c := newCluster(t, 1, 3)
-	c.quiet = true
 	c.startAll(0)
 	c.Pass(time.Second)
 	c.nodes[2].m.known = math.MaxUint64 - 1

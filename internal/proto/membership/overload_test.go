@@ -16,9 +16,8 @@ import (
 // startedCluster returns n daemons in one ring.
 func startedCluster(t *testing.T, n int, tweak func(int, *Config)) *cluster {
 	c := newCluster(t, 1, n)
-	c.quiet, c.tweak = true, tweak
-	c.startAll(100 * time.Millisecond)
-	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.tweak = tweak
+	c.form(100*time.Millisecond, 3*time.Second)
 	c.Pass(time.Second)
 	return c
 }
@@ -26,6 +25,13 @@ func startedCluster(t *testing.T, n int, tweak func(int, *Config)) *cluster {
 func (d *daemon) runLate(delay time.Duration) {
 	d.c.Pass(delay + time.Millisecond)
 	d.input(func(now time.Duration, fx *Effects) { d.m.HandleLate(now, delay, 0, fx) })
+}
+
+// runLateOften makes five timers in a row late, so that the daemon's estimate follows.
+func (d *daemon) runLateOften(delay time.Duration) {
+	for range 5 {
+		d.runLate(delay)
+	}
 }
 
 // Late timers stretch the timers of a daemon, unless it is only one. The others follow unless they are a sound
@@ -61,9 +67,7 @@ func TestOverdueToken(t *testing.T) {
 		delay    time.Duration
 		slowdown int
 	}{{time.Millisecond, 1}, {10 * time.Millisecond, 2}} {
-		for range 5 {
-			d.runLate(x.delay)
-		}
+		d.runLateOften(x.delay)
 		d.input(func(now time.Duration, _ *Effects) { d.m.HandleOverdue(now) })
 		if got := d.m.detector.Slowdown(); got != x.slowdown {
 			t.Errorf("OVERLOAD: with timers that are %v late, the slowdown is %d", x.delay, got)
@@ -79,9 +83,7 @@ func TestOverdueTokenWithStretchedTimers(t *testing.T) {
 		slowdown int
 	}{{20 * time.Millisecond, false, 1}, {40 * time.Millisecond, false, 2}, {40 * time.Millisecond, true, 2}} {
 		d := startedCluster(t, 24, nil).nodes[0]
-		for range 5 {
-			d.runLate(row.delay)
-		}
+		d.runLateOften(row.delay)
 		d.input(func(now time.Duration, _ *Effects) {
 			if row.patient {
 				d.m.detector.ObserveSilence(now, d.m.table.Rows[2])
@@ -106,9 +108,7 @@ func TestOverdueTokenWithOwnStretchedTimers(t *testing.T) {
 		d := c.nodes[0]
 		d.input(func(now time.Duration, _ *Effects) { d.m.slowDown(now) })
 		c.Pass(d.m.cfg.TokenTimeout) // it announces the timers
-		for range 5 {
-			d.runLate(delay)
-		}
+		d.runLateOften(delay)
 		d.input(func(now time.Duration, _ *Effects) {
 			d.m.HandleOverdue(now)
 			if d.m.detector.CalmAt() != now+health.CalmTime*d.m.cfg.TokenTimeout {
@@ -126,9 +126,7 @@ func TestOverdueTokenWithOwnStretchedTimers(t *testing.T) {
 func TestCrowdedDaemonAddsNoProbes(t *testing.T) {
 	for delay, want := range map[time.Duration]bool{time.Millisecond: true, 5 * time.Millisecond: false} {
 		d := startedCluster(t, 24, nil).nodes[0]
-		for range 5 {
-			d.runLate(delay)
-		}
+		d.runLateOften(delay)
 		d.input(func(now time.Duration, _ *Effects) { d.m.HandleStall(now) })
 		probes := d.m.soonAt != 0
 		if probes != want {
@@ -192,7 +190,6 @@ func TestFixedTimers(t *testing.T) {
 func TestBriefPackets(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	c := newCluster(t, 1, 40)
-	c.quiet = true
 	count := map[bool]int{}
 	c.Drop = func(_, to int, s *packet.Send) bool {
 		if s.Kind != packet.KindJoin && s.Kind != packet.KindProbe {
@@ -205,8 +202,7 @@ func TestBriefPackets(t *testing.T) {
 		count[len(j.Named) > 0]++
 		return false
 	}
-	c.startAll(100 * time.Millisecond)
-	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.form(100*time.Millisecond, 3*time.Second)
 	clear(count)
 	c.kill(0)
 	c.within(2*time.Second, "crash", func() bool { return c.together(c.all()...) })
@@ -236,10 +232,8 @@ func TestBadLinksInLargeCluster(t *testing.T) {
 // Brief packets fit a path that drops fragments, so they do not show that the Commit token needs parts.
 func TestLargeClusterWithoutFragments(t *testing.T) {
 	c := newCluster(t, 1, 32)
-	c.quiet = true
 	c.Carries = func(_, _ int) int { return packet.BaseDatagram }
-	c.startAll(100 * time.Millisecond)
-	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.form(100*time.Millisecond, 3*time.Second)
 }
 
 // A starved daemon measures no loss, but it sees that a lossy link has healed.

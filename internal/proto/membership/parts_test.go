@@ -20,7 +20,6 @@ func TestLongJoinsOnPathsThatDropThem(t *testing.T) {
 	for seed := range testseed.Of(t, 1, 3) {
 		const n, last = 18, 17
 		c := newCluster(t, seed, n)
-		c.quiet = true
 		dropped := 0
 		c.Carries = func(from, to int) int {
 			switch {
@@ -62,7 +61,6 @@ func TestJoinsOnVeryShortPaths(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/%d", name, limit), func(t *testing.T) {
 				for seed := range testseed.Of(t, 1, 20) {
 					c := newCluster(t, seed, 7)
-					c.quiet = true
 					c.Carries = func(from, to int) int {
 						if isShort(from, to) {
 							return limit

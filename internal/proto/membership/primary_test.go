@@ -53,8 +53,7 @@ func (c *cluster) becomes(want string) {
 func voting(t *testing.T, seed uint64, n int, who ...int) *cluster {
 	c := newCluster(t, seed, n)
 	c.tweak = func(_ int, cfg *Config) { cfg.Voters = names(who...) }
-	c.startAll(0)
-	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.form(0, 3*time.Second)
 	return c
 }
 
@@ -91,8 +90,7 @@ func TestPrimaryIsTheMajority(t *testing.T) {
 // rule. This needs no change of members.
 func TestPrimaryRuleReload(t *testing.T) {
 	c := newCluster(t, 2, 3)
-	c.startAll(0)
-	c.within(3*time.Second, "start", func() bool { return c.together(0, 1, 2) })
+	c.form(0, 3*time.Second)
 	c.becomes("uuu")
 	for i, want := range []string{"nnn", "nnn", "yyy"} {
 		if err := c.votes(i, 0, 1, 2); err != nil {
@@ -138,8 +136,7 @@ func TestPrimaryWhileListsDiffer(t *testing.T) {
 			cfg.Voters = names(0, 1, 2, 3, 4) // started with a file that went too far
 		}
 	}
-	c.startAll(0)
-	c.within(3*time.Second, "start", func() bool { return c.together(c.all()...) })
+	c.form(0, 3*time.Second)
 	c.becomes("yyyyy") // all five are the majority of both lists
 	c.Cut = halves(2)
 	c.within(3*time.Second, "cut", func() bool { return c.together(0, 1) && c.together(2, 3, 4) })

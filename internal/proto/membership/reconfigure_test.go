@@ -43,8 +43,7 @@ func TestReconfigureInEveryState(t *testing.T) {
 			d.state(StateGather)
 		case StateLeaving:
 			for d.m.State() != StateLeft {
-				d.now = d.m.Deadline()
-				d.do(d.m.Advance)
+				d.advance()
 			}
 			continue
 		case StateLeft:
@@ -52,8 +51,7 @@ func TestReconfigureInEveryState(t *testing.T) {
 		case StateGather, StateOperational:
 		}
 		for range 20 { // the new peer gets probes, and daemons that have answered get the new facts
-			d.now = d.m.Deadline()
-			d.do(d.m.Advance)
+			d.advance()
 			for _, x := range d.fx.Sends {
 				if x.Kind != packet.KindProbe && x.Kind != packet.KindJoin {
 					continue
@@ -129,10 +127,7 @@ func TestDifferencesAfterReconfigure(t *testing.T) {
 func (c *cluster) lists(i int, who ...int) {
 	c.nodes[i].input(func(now time.Duration, fx *Effects) {
 		next := c.nodes[i].m.cfg
-		next.Listed = nil
-		for _, k := range who {
-			next.Listed = append(next.Listed, fmt.Sprintf("d%02d", k))
-		}
+		next.Listed = names(who...)
 		c.nodes[i].m.Reconfigure(now, next, fx)
 	})
 }
@@ -151,8 +146,7 @@ func TestListsChangeOneByOne(t *testing.T) {
 	for seed := range testseed.Of(t, 5, 20) {
 		c := newCluster(t, seed, 5)
 		c.Loss = 0.02
-		c.startAll(0)
-		c.within(3*time.Second, "start", func() bool { return c.together(0, 1, 2, 3, 4) })
+		c.form(0, 3*time.Second)
 		for i := range 5 {
 			c.lists(i, 0, 1, 2, 3, 4)
 		}

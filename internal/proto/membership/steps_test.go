@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net/netip"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +48,12 @@ func (d *duet) do(f func(now time.Duration, fx *Effects)) {
 	if err := d.m.CheckInvariants(); err != nil {
 		d.t.Fatal(err)
 	}
+}
+
+// advance runs the machine's next timer.
+func (d *duet) advance() {
+	d.now = d.m.Deadline()
+	d.do(d.m.Advance)
 }
 
 // begin starts the machine. The peer says at once that its name is free.
@@ -124,13 +131,8 @@ func (d *duet) steps(want ...StepKind) {
 	for _, s := range d.fx.Steps {
 		got = append(got, s.Kind)
 	}
-	if len(got) != len(want) {
+	if !slices.Equal(got, want) {
 		d.t.Fatalf("steps %v, want %v", got, want)
-	}
-	for i := range want {
-		if got[i] != want[i] {
-			d.t.Fatalf("steps %v, want %v", got, want)
-		}
 	}
 }
 
@@ -154,8 +156,7 @@ func (d *duet) to(want State) {
 	if want == StateLeaving || want == StateLeft {
 		d.do(d.m.Leave)
 		for want == StateLeft && d.m.State() != StateLeft {
-			d.now = d.m.Deadline()
-			d.do(d.m.Advance)
+			d.advance()
 		}
 	}
 	if want == StateCommit || want == StateRecover || want == StateOperational {
@@ -335,8 +336,7 @@ func TestStartStores(t *testing.T) {
 	d.steps()
 	d.storeAll(errors.New("read-only"))
 	d.state(StateStarting)
-	d.now = d.m.Deadline()
-	d.do(d.m.Advance)
+	d.advance()
 	d.storeAll(nil)
 	d.steps(StepSingleton, StepGather)
 }
@@ -368,8 +368,7 @@ func TestRepresentative(t *testing.T) {
 	if len(d.fx.Sends) != 1 {
 		t.Fatal("no second rotation")
 	}
-	d.now = d.m.Deadline()
-	d.do(d.m.Advance)
+	d.advance()
 	if len(d.fx.Sends) != 2 || d.fx.Sends[0].Kind != packet.KindCommit || d.fx.Sends[1].Kind != packet.KindProbe {
 		t.Fatalf("not repeated: %+v", d.fx.Sends)
 	}

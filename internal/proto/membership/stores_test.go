@@ -78,7 +78,6 @@ func TestRestartWithSlowDisks(t *testing.T) {
 	for seed := range testseed.Of(t, 30, 300) {
 		n := 3 + int(seed%3)
 		c := settled(t, seed, n)
-		c.quiet = true
 		for i := range n {
 			c.writes[i] = time.Duration(c.Rand.Int64N(int64(1500 * time.Millisecond)))
 		}

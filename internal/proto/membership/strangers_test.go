@@ -59,7 +59,6 @@ func eachSite(t *testing.T, settings []setting, test func(s *site)) {
 
 func newSite(t *testing.T, seed uint64, settings []setting) *site {
 	s := &site{newCluster(t, seed, len(settings)), slices.Clone(settings)}
-	s.quiet = true
 	s.tweak = func(i int, cfg *Config) {
 		my := &s.settings[i]
 		cfg.Peers = nil
@@ -93,6 +92,14 @@ func (s *site) stop(who ...int) {
 		}
 		s.kill(i)
 	}
+}
+
+// reload gives a running daemon its present setting.
+func (s *site) reload(i int) {
+	d := s.nodes[i]
+	cfg := d.m.cfg
+	s.tweak(i, &cfg)
+	d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
 }
 
 func (s *site) tellData(i int) {
@@ -305,23 +312,18 @@ func TestDataBeginsAmongMembersThatJoin(t *testing.T) {
 
 func TestReloadSeparatesAndJoins(t *testing.T) {
 	eachSite(t, []setting{{voters: "0"}, {peers: "0", voters: "01"}}, func(s *site) {
-		reload := func(voters, named string) {
-			d := s.nodes[1]
-			cfg := d.m.cfg
-			cfg.DataVoters = daemonNames(voters)
-			cfg.Named = daemonNames(named)
-			d.input(func(now time.Duration, fx *Effects) { d.m.Reconfigure(now, cfg, fx) })
-		}
 		s.run(0, 1)
 		s.meet([]int{0, 1})
-		reload("1", "")
+		s.settings[1].voters = "1"
+		s.reload(1)
 		s.Pass(time.Millisecond)
 		if s.together(0, 1) {
 			s.t.Fatal("STRANGERS: the ring with a stranger continues")
 		}
 		s.meet([]int{0}, []int{1})
 		s.Pass(2 * time.Second)
-		reload("1", "0")
+		s.settings[1].named = "0"
+		s.reload(1)
 		s.meet([]int{0, 1})
 	})
 }
