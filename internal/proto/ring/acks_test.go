@@ -11,26 +11,16 @@ import (
 	"evensong/internal/testing/testseed"
 )
 
-// acked returns how many acknowledgments all members have sent.
-func (w *net) acked() (n int) {
-	for _, m := range w.members {
-		n += m.sent[packet.KindAck][0]
-	}
-	return n
-}
-
 // A lone Safe packet is stable at its originator after one round trip, and at the others half a round trip later. It
 // costs at most two acknowledgments for each other member.
 func TestAcks(t *testing.T) {
 	const hop = 50 * time.Microsecond
 	for _, n := range []int{2, 3, 5, 9} {
-		w := newNet(t, 1, n, Config{}, true)
-		w.start()
-		w.Run(100 * time.Millisecond)
+		w := idleNet(t, 1, n, Config{}, true)
 		for i, m := range w.members {
 			m.src.safe = true
 			for range 2 { // the second time, the token rests here
-				before := w.acked()
+				before := w.datagrams(packet.KindAck)
 				w.submit(i, 1)
 				w.Pass(1)
 				for end := w.Now + time.Second; m.src.waiting > 0 && w.Now < end; {
@@ -46,7 +36,7 @@ func TestAcks(t *testing.T) {
 						t.Errorf("%d members: %d is not stable at member %d after three hops", n, m.m.High(), k)
 					}
 				}
-				if used := w.acked() - before; used > 2*(n-1) {
+				if used := w.datagrams(packet.KindAck) - before; used > 2*(n-1) {
 					t.Errorf("%d members: %d acknowledgments for a message", n, used)
 				}
 				w.Pass(50 * time.Millisecond)
@@ -58,9 +48,7 @@ func TestAcks(t *testing.T) {
 
 // A lone sender of Safe messages, one after the other, waits a round trip for each. The token rotates rarely meanwhile.
 func TestAcksOneAfterTheOther(t *testing.T) {
-	w := newNet(t, 1, 9, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 9, Config{}, true)
 	m := w.members[4]
 	m.src.safe = true
 	w.submit(4, 1)
@@ -83,7 +71,7 @@ func TestNoAcksUnderLoad(t *testing.T) {
 	w.start()
 	w.submit(1, 1)
 	w.Run(100 * time.Millisecond)
-	if w.acked() > 0 {
+	if w.datagrams(packet.KindAck) > 0 {
 		t.Error("acknowledgments for an Agreed message")
 	}
 	for i, m := range w.members {
@@ -92,7 +80,7 @@ func TestNoAcksUnderLoad(t *testing.T) {
 	}
 	w.Pass(time.Second)
 	w.wantAll(20001)
-	if n := w.acked(); n > 6 {
+	if n := w.datagrams(packet.KindAck); n > 6 {
 		t.Errorf("%d acknowledgments under load", n)
 	}
 }
@@ -116,7 +104,7 @@ func TestAcksOnABadNetwork(t *testing.T) {
 		w.Loss = 0
 		w.Pass(time.Second)
 		w.wantAll(total)
-		if w.acked() == 0 {
+		if w.datagrams(packet.KindAck) == 0 {
 			t.Errorf("seed %d: no acknowledgment", seed)
 		}
 	}

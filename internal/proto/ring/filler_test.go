@@ -3,7 +3,6 @@
 package ring
 
 import (
-	"net/netip"
 	"slices"
 	"testing"
 
@@ -38,11 +37,8 @@ func TestFillerIsBounded(t *testing.T) {
 	given := []int{200, 200 - most, 200 - most - 1, 190, 180, 200, 1000, 999, 300} // more than a lone sender keeps the token for
 	want := [][]int{{200, 200, 200 - most - 1, 200, 200, 200}, {1000, 1000, 300}}  // before the token, after it
 
-	cfg := Config{AcceleratedWindow: len(want[1]), WholeVisit: 1}.WithDefaults()
-	procs := []evs.ProcID{{Name: "a", Inc: 1}, {Name: "b", Inc: 2}}
-	m := New(cfg, evs.RingID{Seq: 1, Rep: 1}, procs, make([]netip.AddrPort, 2), 0, true, packet.NewSealer("t", procs[0]), NewPool(nil), 0)
+	m := representative(Config{AcceleratedWindow: len(want[1]), WholeVisit: 1})
 	pathKnown(m, 0)
-	m.Operational()
 	m.Start(0)
 	src, fx := slices.Clone(lengths(given)), Effects{}
 	m.Visit(1, &src, &fx)
@@ -75,11 +71,8 @@ func TestOnePieceIsNotCut(t *testing.T) {
 	for _, x := range []struct{ bytes, packets, behind int }{
 		{1472, 44, 0}, {1472, 45, 20}, {8972, 7, 0}, {8972, 8, 8}, {32768, 1, 0}, {32768, 2, 2}, {65507, 2, 2},
 	} {
-		cfg := Config{PersonalWindow: 88, AcceleratedWindow: 20, PacketBytes: x.bytes}.WithDefaults()
-		procs := []evs.ProcID{{Name: "a", Inc: 1}, {Name: "b", Inc: 2}}
-		m := New(cfg, evs.RingID{Seq: 1, Rep: 1}, procs, make([]netip.AddrPort, 2), 0, true, packet.NewSealer("t", procs[0]), NewPool(nil), 0)
+		m := representative(Config{PersonalWindow: 88, AcceleratedWindow: 20, PacketBytes: x.bytes})
 		pathKnown(m, 0)
-		m.Operational()
 		m.rest.hurried = true // so that a lone sender does not keep it
 		m.Start(0)
 		src, fx := lengths(slices.Repeat([]int{100}, x.packets)), Effects{}

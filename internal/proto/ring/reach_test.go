@@ -32,6 +32,13 @@ func grouped(t *testing.T, n int) *net {
 	return newNet(t, 1, n, Config{Group: everybody(all...)}, true)
 }
 
+// deafen keeps the group address from reaching member i.
+func (w *net) deafen(i int) {
+	for _, m := range w.members {
+		m.deaf[i] = true
+	}
+}
+
 // talk lets every member send some packets every two milliseconds, and returns how many.
 func (w *net) talk(d time.Duration) int {
 	total := 0
@@ -94,9 +101,7 @@ func TestReachAll(t *testing.T) {
 // missing answer is enough.
 func TestReachLacksOne(t *testing.T) {
 	w := grouped(t, 4)
-	for _, m := range w.members {
-		m.deaf[2] = true // not from itself either, but that is nobody
-	}
+	w.deafen(2) // not from itself either, but that is nobody
 	w.start()
 	total := w.chat(8 * time.Second)
 	w.Pass(time.Second)
@@ -144,9 +149,7 @@ func TestReachBreaks(t *testing.T) {
 			total := w.talk(20 * time.Millisecond)
 			w.Pass(3 * time.Second) // the group address is in use for long enough to be doubted
 			total += w.talk(20 * time.Millisecond)
-			for _, m := range w.members {
-				m.deaf[1] = true
-			}
+			w.deafen(1)
 			total += w.talk(200 * time.Millisecond)
 			var more int
 			for i := range w.members {
@@ -175,9 +178,7 @@ func TestReachBreaksAtOnce(t *testing.T) {
 	w := grouped(t, 5)
 	w.start()
 	total := w.talk(10 * time.Millisecond)
-	for _, m := range w.members {
-		m.deaf[4] = true
-	}
+	w.deafen(4)
 	total += w.chat(3 * time.Second)
 	w.Pass(3 * time.Second)
 	w.wantAll(total)
@@ -234,9 +235,8 @@ func TestReachNone(t *testing.T) {
 // If the group address is for some members only, only these must answer.
 func TestReachSegment(t *testing.T) {
 	w := newNet(t, 1, 6, Config{Group: everybody(0, 1, 2, 3)}, true)
-	for _, m := range w.members {
-		m.deaf[4], m.deaf[5] = true, true
-	}
+	w.deafen(4)
+	w.deafen(5)
 	w.start()
 	w.Pass(20 * time.Millisecond)
 	if g := w.members[0].m.Status().Group; g.Reach != path.ReachAll {

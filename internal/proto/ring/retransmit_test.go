@@ -14,9 +14,7 @@ import (
 // neither can members 0 and 1, which see the requests first.
 func TestDeadPathYields(t *testing.T) {
 	const packets = 5000
-	w := newNet(t, 1, 6, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 6, Config{}, true)
 	for _, i := range []int{0, 1, 3} {
 		w.members[i].mute[5] = true
 	}
@@ -33,9 +31,7 @@ func TestDeadPathYields(t *testing.T) {
 
 // Member 3 has the only working path to member 4, and yields for an earlier reason. Three members see requests first.
 func TestDeadPathBeforeYieldingMember(t *testing.T) {
-	w := newNet(t, 1, 5, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 5, Config{}, true)
 	for _, m := range w.members[:3] {
 		m.mute[4] = true
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -118,6 +119,23 @@ func newNet(t *testing.T, seed uint64, n int, cfg Config, accelerated bool) *net
 		w.members, w.Hosts[i] = append(w.members, m), m
 	}
 	return w
+}
+
+// idleNet returns a ring that has been in operation for a moment.
+func idleNet(t *testing.T, seed uint64, n int, cfg Config, accelerated bool) *net {
+	w := newNet(t, seed, n, cfg, accelerated)
+	w.start()
+	w.Pass(100 * time.Millisecond)
+	return w
+}
+
+// representative returns member 0 of an operational ring of two, without a network.
+func representative(cfg Config) *Machine {
+	procs := []evs.ProcID{{Name: "a", Inc: 1}, {Name: "b", Inc: 2}}
+	id, sealer := evs.RingID{Seq: 1, Rep: 1}, packet.NewSealer("t", procs[0])
+	m := New(cfg.WithDefaults(), id, procs, make([]netip.AddrPort, 2), 0, true, sealer, NewPool(nil), 0)
+	m.Operational()
+	return m
 }
 
 // start begins recovery with nothing to recover, as order does.
@@ -247,27 +265,28 @@ func (m *member) Advance() {
 	m.w.after(m.i)
 }
 
+func (w *net) must(err error) {
+	if err != nil {
+		w.t.Helper()
+		w.t.Fatal(err)
+	}
+}
+
 func (m *member) Receive(from int, b []byte) {
 	w, i := m.w, m.i
 	m.pool.Settle()
 	h, body, err := packet.Open(packet.ClusterID(w.cluster), b)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	w.must(err)
 	switch h.Kind {
 	case packet.KindData:
 		var d packet.Data
-		if err := packet.ParseData(body, &d); err != nil {
-			w.t.Fatal(err)
-		}
+		w.must(packet.ParseData(body, &d))
 		if m.m.HandleData(w.Now, &d, b, nil) && m.m.Owes() {
 			m.m.Acknowledge(&m.fx)
 		}
 	case packet.KindToken:
 		var t packet.Token
-		if err := packet.ParseToken(body, &t); err != nil {
-			w.t.Fatal(err)
-		}
+		w.must(packet.ParseToken(body, &t))
 		m.m.AddHostTime(&t, w.hostTime)
 		verdict := m.m.Accept(w.Now, &t)
 		if verdict != Dropped {
@@ -287,31 +306,23 @@ func (m *member) Receive(from int, b []byte) {
 		}
 	case packet.KindHurry:
 		h, err := packet.ParseHurry(body)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+		w.must(err)
 		if m.m.HandleHurry(w.Now, int(h.Sender)) {
 			w.visit(i)
 		}
 	case packet.KindPart:
 		whole, err := m.parts.Take(h.Sender, body)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+		w.must(err)
 		if whole != nil {
 			m.Receive(from, whole)
 		}
 	case packet.KindAck:
 		a, err := packet.ParseAck(body)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+		w.must(err)
 		m.m.HandleAck(a, &m.fx)
 	case packet.KindReach, packet.KindSize:
 		p, err := packet.ParseQuestion(h.Kind, body)
-		if err != nil {
-			w.t.Fatal(err)
-		}
+		w.must(err)
 		m.m.HandleQuestion(h.Kind, p, &m.fx)
 	}
 	w.after(i)
@@ -324,6 +335,13 @@ func (w *net) submit(i, n int) {
 		w.visit(i)
 	}
 	w.after(i)
+}
+
+// submitAll gives each member n messages.
+func (w *net) submitAll(n int) {
+	for i := range w.members {
+		w.submit(i, n)
+	}
 }
 
 func (w *net) wantAll(total int) {
@@ -346,6 +364,16 @@ func (w *net) wantAll(total int) {
 	}
 }
 
+// wantOneToken requires that no two members have accepted the same token.
+func (w *net) wantOneToken(seed uint64) {
+	w.t.Helper()
+	for s, k := range w.tokens {
+		if k > 1 {
+			w.t.Errorf("seed %d: token %d was accepted by %d members (EVS-20)", seed, s, k)
+		}
+	}
+}
+
 func TestOneOrder(t *testing.T) {
 	for _, accelerated := range []bool{false, true} {
 		for n := 1; n <= 7; n++ {
@@ -364,11 +392,7 @@ func TestOneOrder(t *testing.T) {
 					}
 					w.Pass(2 * time.Second)
 					w.wantAll(total)
-					for s, k := range w.tokens {
-						if k > 1 {
-							t.Errorf("token %d was acted upon %d times (EVS-20)", s, k)
-						}
-					}
+					w.wantOneToken(seed)
 				})
 			}
 		}
@@ -404,9 +428,7 @@ func TestIdleRingWakesAtOnce(t *testing.T) {
 // round once, and rests with that member. Other members get it at once.
 func TestLoneSenderKeepsTheToken(t *testing.T) {
 	for _, accelerated := range []bool{false, true} {
-		w := newNet(t, 1, 4, Config{}, accelerated)
-		w.start()
-		w.Run(100 * time.Millisecond)
+		w := idleNet(t, 1, 4, Config{}, accelerated)
 		sender := w.members[2]
 		w.submit(2, 1)
 		w.Pass(10 * time.Millisecond)
@@ -458,9 +480,7 @@ func TestLoneSenderKeepsTheToken(t *testing.T) {
 func TestFewMessagesWaitForNoTimer(t *testing.T) {
 	for n := 2; n <= 5; n++ {
 		for seed := range testseed.Of(t, 2, 20) {
-			w := newNet(t, seed, n, Config{}, seed%4 < 2)
-			w.start()
-			w.Run(100 * time.Millisecond)
+			w := idleNet(t, seed, n, Config{}, seed%4 < 2)
 			next := make([]time.Duration, n)  // when a member says something
 			since := make([]time.Duration, n) // it wants the token
 			longest, at := time.Duration(0), w.Now
@@ -518,9 +538,7 @@ func TestTokenNear(t *testing.T) {
 		w.Run(100 * time.Millisecond)
 		near, looks := 0, 0
 		for range 300 {
-			for i := range w.members {
-				w.submit(i, r.each)
-			}
+			w.submitAll(r.each)
 			w.Pass(100 * time.Microsecond)
 			if r.silence > 0 {
 				w.Pass(r.silence)
@@ -549,9 +567,7 @@ func TestTokenNear(t *testing.T) {
 // The sender of a single message on an idle ring asks for the token, and marks its packets as calm. Under load, packets
 // are not calm.
 func TestCalm(t *testing.T) {
-	w := newNet(t, 1, 4, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 4, Config{}, true)
 	asked := 0
 	for i := range 100 {
 		m := w.members[i*3%4]
@@ -575,9 +591,7 @@ func TestCalm(t *testing.T) {
 	}
 	asked = 0
 	for range 300 {
-		for i := range w.members {
-			w.submit(i, 40)
-		}
+		w.submitAll(40)
 		w.Pass(100 * time.Microsecond)
 		for _, m := range w.members {
 			if m.m.Asked() {
@@ -599,9 +613,7 @@ func TestCalm(t *testing.T) {
 
 // A daemon alone pauses its ring, which rests and is woken meanwhile. After the pause, it sends again.
 func TestThrottledAlone(t *testing.T) {
-	w := newNet(t, 1, 1, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 1, Config{}, true)
 	w.members[0].m.Throttle(true)
 	w.submit(0, 1)
 	w.submit(0, 1)
@@ -646,11 +658,7 @@ func TestHandOver(t *testing.T) {
 			total += int(m.src.next)
 		}
 		w.wantAll(total)
-		for s, k := range w.tokens {
-			if k > 1 {
-				t.Errorf("seed %d: token %d was accepted by %d members (EVS-20)", seed, s, k)
-			}
-		}
+		w.wantOneToken(seed)
 		if over == 0 {
 			t.Errorf("seed %d: nobody was passed over", seed)
 		}
@@ -659,9 +667,7 @@ func TestHandOver(t *testing.T) {
 
 // P-6, EVS-20: members drop old tokens, tokens out of turn, and tokens of unknown members.
 func TestTokenDiscipline(t *testing.T) {
-	w := newNet(t, 1, 3, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 3, Config{}, true)
 	m := w.members[1]
 	expect := m.m.expect
 	for _, bad := range []packet.Token{
@@ -711,9 +717,7 @@ func TestLostIdleToken(t *testing.T) {
 
 // All other members notice a dead member within the token timeout.
 func TestTokenLoss(t *testing.T) {
-	w := newNet(t, 3, 4, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 3, 4, Config{}, true)
 	w.Hosts[2] = nil
 	died := w.Now
 	w.Run(died + w.members[0].m.cfg.Hold + w.members[0].m.cfg.TokenTimeout + 5*time.Millisecond) // the token may have been held when it died, and passed the others after that
@@ -724,9 +728,7 @@ func TestTokenLoss(t *testing.T) {
 
 // LIVE-6: a member gets tokens but no data, and no member can help it. It leaves.
 func TestCannotReceive(t *testing.T) {
-	w := newNet(t, 3, 3, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 3, 3, Config{}, true)
 	// The predecessor of member 2 is member 1. The network drops only data on the way to member 2.
 	cut := w.members[2].m
 	w.submit(0, 1)
@@ -741,9 +743,7 @@ func TestCannotReceive(t *testing.T) {
 
 // P-11: a member that retransmits in vain lets others try.
 func TestRetransmissionByOthers(t *testing.T) {
-	w := newNet(t, 4, 4, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 4, 4, Config{}, true)
 	w.members[0].mute[2] = true // 0 cannot reach 2, and neither can 3
 	w.members[3].mute[2] = true
 	w.submit(0, 50)
@@ -753,9 +753,7 @@ func TestRetransmissionByOthers(t *testing.T) {
 
 // ring.md, step 4: a lone sender with equal windows is not stalled by its own count of the round before.
 func TestLoneSenderSendsEachRound(t *testing.T) {
-	w := newNet(t, 1, 3, Config{PersonalWindow: 10, GlobalWindow: 10, AcceleratedWindow: 0}, false)
-	w.start()
-	w.Run(100 * time.Millisecond)
+	w := idleNet(t, 1, 3, Config{PersonalWindow: 10, GlobalWindow: 10, AcceleratedWindow: 0}, false)
 	w.submit(1, 100)
 	first := w.members[1].m.accepted
 	for len(w.members[1].got) < 100 && w.Now < time.Second {
@@ -794,28 +792,15 @@ func TestConfigValidate(t *testing.T) {
 	bad := Config{PersonalWindow: 200, GlobalWindow: 100, AcceleratedWindow: 300, MaxGap: 10, PacketBytes: 10, Hold: time.Second}.WithDefaults()
 	err := bad.Validate()
 	for _, want := range []string{"window 100: must be at least", "accelerated window 300", "maximum gap 10", "packet size 10", "hold time 1s"} {
-		if err == nil || !contains(err.Error(), want) {
+		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("Validate: %v; want it to mention %q", err, want)
 		}
 	}
 }
 
-func contains(s, sub string) bool {
-	for i := range s {
-		if len(s)-i >= len(sub) && s[i:i+len(sub)] == sub {
-			return true
-		}
-	}
-	return false
-}
-
 // The delivery path of a ring allocates nothing for a packet after a warm-up.
 func TestNoAllocationPerPacket(t *testing.T) {
-	cfg := Config{}.WithDefaults()
-	me := evs.ProcID{Name: "a", Inc: 1}
-	pool := NewPool(nil)
-	m := New(cfg, evs.RingID{Seq: 1, Rep: 1}, []evs.ProcID{me, {Name: "b", Inc: 2}}, make([]netip.AddrPort, 2), 0, true, packet.NewSealer("t", me), pool, 0)
-	m.Operational()
+	m := representative(Config{})
 	m.Start(0)
 	src := script{}
 	fx := Effects{}
@@ -823,7 +808,7 @@ func TestNoAllocationPerPacket(t *testing.T) {
 	m.Visit(1, &src, &fx)
 	tok := packet.Token{Ring: m.id, TokenSeq: 2, Sender: 1, ARUID: packet.NoMember}
 	round := func() {
-		pool.Settle()
+		m.pool.Settle()
 		fx.Sends = fx.Sends[:0]
 		tok.Seq, tok.ARU = m.token.Seq, m.token.Seq
 		src.waiting = 30

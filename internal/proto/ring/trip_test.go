@@ -3,11 +3,9 @@
 package ring
 
 import (
-	"net/netip"
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/sim/virtual"
 )
@@ -67,12 +65,8 @@ func tokenTo(to int) func(d virtual.Datagram) bool {
 
 // Under load, a lost token costs some trips, not the time that an idle one may rest.
 func TestLostTokenUnderLoad(t *testing.T) {
-	w := newNet(t, 5, 4, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
-	for i := range w.members {
-		w.submit(i, 1<<20)
-	}
+	w := idleNet(t, 5, 4, Config{}, true)
+	w.submitAll(1 << 20)
 	w.Pass(20 * time.Millisecond)
 	for range 20 {
 		w.Pass(2 * time.Millisecond) // some trips are measured
@@ -94,9 +88,7 @@ func TestLostTokenUnderLoad(t *testing.T) {
 // not if the network has reordered packets.
 func TestRequestWithinVisit(t *testing.T) {
 	for _, straight := range []bool{true, false} {
-		w := newNet(t, 6, 4, Config{}, true)
-		w.start()
-		w.Run(100 * time.Millisecond)
+		w := idleNet(t, 6, 4, Config{}, true)
 		w.submit(0, 10)
 		if !straight {
 			w.members[2].m.repair.sinceReorder = 0
@@ -143,12 +135,8 @@ func TestOvertakenPackets(t *testing.T) {
 // After a sign of loss, the token goes out twice for so many visits, the second time after the last packets. Then
 // losing the first one costs nothing.
 func TestTokenTwiceAfterLoss(t *testing.T) {
-	w := newNet(t, 8, 4, Config{}, true)
-	w.start()
-	w.Run(100 * time.Millisecond)
-	for i := range w.members {
-		w.submit(i, 1<<20)
-	}
+	w := idleNet(t, 8, 4, Config{}, true)
+	w.submitAll(1 << 20)
 	w.Pass(20 * time.Millisecond)
 	m := w.members[1].m
 	tokens := func() (n int) { // that it sends at its next visit
@@ -191,9 +179,7 @@ func TestTokenTwiceAfterLoss(t *testing.T) {
 // The second token follows the packets after the first.
 func TestSecondTokenIsLast(t *testing.T) {
 	for sound, want := range map[int]int{0: 2, lossVisits: 1} {
-		procs := []evs.ProcID{{Name: "a", Inc: 1}, {Name: "b", Inc: 2}}
-		m := New(Config{WholeVisit: 1}.WithDefaults(), evs.RingID{Seq: 1, Rep: 1}, procs, make([]netip.AddrPort, 2), 0, true, packet.NewSealer("t", procs[0]), NewPool(nil), 0)
-		m.Operational()
+		m := representative(Config{WholeVisit: 1})
 		m.repair.sinceLoss = sound
 		m.Start(0)
 		var fx Effects

@@ -3,13 +3,11 @@
 package ring
 
 import (
-	"net/netip"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/congestion"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/seq"
 	"evensong/internal/testing/testseed"
@@ -41,9 +39,7 @@ func TestWindowsGoUp(t *testing.T) {
 			t.Errorf("member %d, of which 1 sends: %+v", i, s)
 		}
 	}
-	for i := range w.members {
-		w.submit(i, 1<<20)
-	}
+	w.submitAll(1 << 20)
 	w.Pass(300 * time.Millisecond)
 	for i, m := range w.members {
 		if s := m.m.Status(); s.Personal < 12 {
@@ -56,9 +52,7 @@ func TestWindowsGoUp(t *testing.T) {
 func TestWindowsForBatches(t *testing.T) {
 	for _, isSafe := range []bool{false, true} {
 		cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16}
-		w := newNet(t, 1, 3, cfg, true)
-		w.start()
-		w.Pass(100 * time.Millisecond)
+		w := idleNet(t, 1, 3, cfg, true)
 		m, quick := w.members[1], w.Delay
 		m.src.safe = isSafe
 		w.submit(1, 1<<20)
@@ -100,9 +94,8 @@ func TestWindowsWithHeadroom(t *testing.T) {
 
 // While long messages wait, windows grow until six of them fit, up to the limit. They shrink with shorter messages.
 func TestWindowsForLongMessages(t *testing.T) {
-	w := newNet(t, 1, 3, Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, TuneLong: 40}, true)
-	w.start()
-	w.Pass(100 * time.Millisecond)
+	cfg := Config{PersonalWindow: 4, GlobalWindow: 16, AcceleratedWindow: 2, Tune: 16, TuneLong: 40}
+	w := idleNet(t, 1, 3, cfg, true)
 	m := w.members[1]
 	w.submit(1, 1<<20)
 	for _, x := range []struct{ packets, want int }{{0, 16}, {2, 16}, {3, 18}, {5, 30}, {4, 24}, {7, 40}, {1000, 40}, {0, 16}} {
@@ -216,9 +209,7 @@ func TestWindowsAreShared(t *testing.T) {
 		w.Jitter = time.Millisecond
 		w.start()
 		w.Pass(100 * time.Millisecond)
-		for i := range w.members {
-			w.submit(i, 1<<20)
-		}
+		w.submitAll(1 << 20)
 		w.Pass(500 * time.Millisecond)
 		total := 0
 		for _, m := range w.members {
@@ -239,9 +230,7 @@ func TestAnswersCountInTheWindow(t *testing.T) {
 		{1000, 5, 5, 35}, {1000, 29, 29, 11}, {1000, 31, 31, 10}, {1000, 60, 60, 10},
 		{5000, 2, 2, 6}, {5000, 8, 8, 2}, // of five units each, and no room for a third one
 	} {
-		procs := []evs.ProcID{{Name: "a", Inc: 1}, {Name: "b", Inc: 2}}
-		m := New(Config{PacketBytes: 1000, Larger: 5000}.WithDefaults(), evs.RingID{Seq: 1, Rep: 1}, procs, make([]netip.AddrPort, 2), 0, true, packet.NewSealer("t", procs[0]), NewPool(nil), 0)
-		m.Operational()
+		m := representative(Config{PacketBytes: 1000, Larger: 5000})
 		m.Start(0)
 		load := 0
 		if x.bytes > 1000 {
