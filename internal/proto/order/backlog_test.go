@@ -13,6 +13,18 @@ import (
 	"evensong/internal/proto/seq"
 )
 
+func openBacklog() *backlog {
+	b := newBacklog()
+	b.open = true
+	return b
+}
+
+// submit adds an Agreed message to a lane.
+func (b *backlog) submit(lane uint64, body []byte) {
+	l, buf, start := b.begin(lane, evs.Agreed)
+	b.end(l, append(buf, body...), start)
+}
+
 // unpack reads pieces as a receiver does and returns the messages that they complete.
 func unpack(t *testing.T, parts map[uint8][]byte, pieces []byte) (out []string) {
 	t.Helper()
@@ -53,8 +65,7 @@ func unpack(t *testing.T, parts map[uint8][]byte, pieces []byte) (out []string) 
 func TestBacklogKeepsEveryLanesOrder(t *testing.T) {
 	for seed := range uint64(60) {
 		rnd := rand.New(rand.NewPCG(seed, 3))
-		b := newBacklog()
-		b.open = true
+		b := openBacklog()
 		next, got := map[uint64]int{}, map[uint64]int{}
 		parts := map[uint8][]byte{}
 		waiting := 0
@@ -69,8 +80,7 @@ func TestBacklogKeepsEveryLanesOrder(t *testing.T) {
 				binary.LittleEndian.PutUint64(body, lane)
 				binary.LittleEndian.PutUint64(body[8:], uint64(next[lane]))
 				next[lane]++
-				l, buf, start := b.begin(lane, evs.Agreed)
-				b.end(l, append(buf, body...), start)
+				b.submit(lane, body)
 				waiting++
 			}
 			if rnd.IntN(40) == 0 {
@@ -105,14 +115,9 @@ func TestBacklogKeepsEveryLanesOrder(t *testing.T) {
 
 // GRP-17: if one lane floods, the message of another one goes with the next packets, not after the flood.
 func TestBacklogIsFair(t *testing.T) {
-	b := newBacklog()
-	b.open = true
-	submit := func(lane uint64, n int) {
-		l, buf, start := b.begin(lane, evs.Agreed)
-		b.end(l, append(buf, make([]byte, n)...), start)
-	}
+	b := openBacklog()
 	for range 10000 {
-		submit(1, 1000)
+		b.submit(1, make([]byte, 1000))
 	}
 	var quiet int
 	b.ended = func(_ seq.Num, _ uint32, l *lane, _ evs.Service, _ []byte) {
@@ -124,7 +129,7 @@ func TestBacklogIsFair(t *testing.T) {
 	for range 5 {
 		b.Fill(1, dst, true)
 	}
-	submit(2, 100)
+	b.submit(2, make([]byte, 100))
 	packets := 0
 	for quiet == 0 {
 		b.Fill(1, dst, true)
@@ -139,12 +144,8 @@ func TestBacklogIsFair(t *testing.T) {
 // configuration, unlike clients'.
 func TestBacklogControlLane(t *testing.T) {
 	b := newBacklog()
-	put := func(lane uint64, s string) {
-		l, buf, start := b.begin(lane, evs.Agreed)
-		b.end(l, append(buf, s...), start)
-	}
-	put(7, "client")
-	put(ControlLane, "state")
+	b.submit(7, []byte("client"))
+	b.submit(ControlLane, []byte("state"))
 	dst := make([]byte, 500)
 	if got := unpack(t, map[uint8][]byte{}, dst[:b.Fill(1, dst, true)]); fmt.Sprint(got) != "[state]" {
 		t.Errorf("closed backlog gave %v, want the state only", got)
@@ -152,7 +153,7 @@ func TestBacklogControlLane(t *testing.T) {
 	if b.Pending() != 0 {
 		t.Errorf("closed backlog with a client's message: pending %d", b.Pending())
 	}
-	put(ControlLane, "stale")
+	b.submit(ControlLane, []byte("stale"))
 	b.restart()
 	b.open = true
 	if got := unpack(t, map[uint8][]byte{}, dst[:b.Fill(1, dst, true)]); fmt.Sprint(got) != "[client]" {
@@ -161,11 +162,9 @@ func TestBacklogControlLane(t *testing.T) {
 }
 
 func TestBacklogDoesNotCutForNothing(t *testing.T) {
-	b := newBacklog()
-	b.open = true
+	b := openBacklog()
 	for range 2 {
-		l, buf, start := b.begin(1, evs.Agreed)
-		b.end(l, append(buf, make([]byte, 900)...), start)
+		b.submit(1, make([]byte, 900))
 	}
 	dst := make([]byte, 1400)
 	// The last packet of a visit: the second message would fit a packet of its own, so it waits whole.
@@ -179,8 +178,7 @@ func TestBacklogDoesNotCutForNothing(t *testing.T) {
 
 // Silent clients that have sent much keep hardly any memory. The next clients use it, within a bound.
 func TestIdleLanesKeepLittle(t *testing.T) {
-	b := newBacklog()
-	b.open = true
+	b := openBacklog()
 	const lanes, size = 200, 100_000
 	dst := make([]byte, 1400)
 	drain := func() {
@@ -189,8 +187,7 @@ func TestIdleLanesKeepLittle(t *testing.T) {
 		}
 	}
 	for id := range uint64(lanes) {
-		l, buf, start := b.begin(id+1, evs.Agreed)
-		b.end(l, append(buf, make([]byte, size)...), start)
+		b.submit(id+1, make([]byte, size))
 	}
 	drain()
 	kept := 0
@@ -206,8 +203,7 @@ func TestIdleLanesKeepLittle(t *testing.T) {
 	}
 	if !raceEnabled {
 		if n := testing.AllocsPerRun(100, func() {
-			l, buf, start := b.begin(7, evs.Agreed)
-			b.end(l, append(buf, dst...), start)
+			b.submit(7, dst)
 			drain()
 		}); n != 0 {
 			t.Errorf("a message of a lane that was silent allocates %v times, though there is spare memory", n)
@@ -217,14 +213,9 @@ func TestIdleLanesKeepLittle(t *testing.T) {
 
 // An urgent message is the first of the next packet, and the busy lanes keep their turns.
 func TestBacklogUrgentLane(t *testing.T) {
-	b := newBacklog()
-	b.open = true
-	submit := func(lane uint64, n int) {
-		l, buf, start := b.begin(lane, evs.Agreed)
-		b.end(l, append(buf, make([]byte, n)...), start)
-	}
+	b := openBacklog()
 	for i := range uint64(1000) {
-		submit(1+i%10, 1000)
+		b.submit(1+i%10, make([]byte, 1000))
 	}
 	var first uint64
 	served := map[uint64]bool{}
@@ -235,7 +226,7 @@ func TestBacklogUrgentLane(t *testing.T) {
 		}
 	}
 	for i := range 200 {
-		submit(UrgentLane, 20)
+		b.submit(UrgentLane, make([]byte, 20))
 		b.Fill(seq.Num(i), make([]byte, 1400), true)
 		if first != UrgentLane {
 			t.Fatalf("packet %d begins with lane %d", i, first)
@@ -248,17 +239,12 @@ func TestBacklogUrgentLane(t *testing.T) {
 
 // Lanes that empty and return must not keep a busy lane from its turns.
 func TestBacklogDoesNotStarveABusyLane(t *testing.T) {
-	b := newBacklog()
-	b.open = true
-	submit := func(lane uint64) {
-		l, buf, start := b.begin(lane, evs.Agreed)
-		b.end(l, append(buf, make([]byte, 1000)...), start)
-	}
+	b := openBacklog()
 	for range 1000 {
-		submit(1)
+		b.submit(1, make([]byte, 1000))
 	}
-	submit(2)
-	submit(3)
+	b.submit(2, make([]byte, 1000))
+	b.submit(3, make([]byte, 1000))
 	var ended []uint64
 	b.ended = func(_ seq.Num, _ uint32, l *lane, _ evs.Service, _ []byte) { ended = append(ended, l.id) }
 	busy, dst := 0, make([]byte, 1000+packet.PieceHeaderSize)
@@ -268,7 +254,7 @@ func TestBacklogDoesNotStarveABusyLane(t *testing.T) {
 			if id == 1 {
 				busy++
 			} else {
-				submit(id)
+				b.submit(id, make([]byte, 1000))
 			}
 		}
 		ended = nil
