@@ -25,11 +25,7 @@ func TestClaim(t *testing.T) {
 		if got, err := ParseClaim(b); err != nil || got != c {
 			t.Errorf("%+v is read as %+v, %v", c, got, err)
 		}
-		for i := range b {
-			if _, err := ParseClaim(b[:i]); err == nil {
-				t.Errorf("%d of %d bytes are taken", i, len(b))
-			}
-		}
+		refusesPrefixes(t, ParseClaim, b)
 		if _, err := ParseClaim(append(b, 0)); err == nil {
 			t.Error("a byte behind it is taken")
 		}

@@ -10,6 +10,16 @@ import (
 	"evensong/internal/proto/evs"
 )
 
+// refusesPrefixes requires that parse accepts no proper prefix of b.
+func refusesPrefixes[T any](t *testing.T, parse func([]byte) (T, error), b []byte) {
+	t.Helper()
+	for n := range b {
+		if _, err := parse(b[:n]); err == nil {
+			t.Fatalf("accepted %d of %d bytes", n, len(b))
+		}
+	}
+}
+
 // The level arrives. A packet that lacks one of the flags has none, because the place of the level may have a hash.
 func TestHeaderLevel(t *testing.T) {
 	b := make([]byte, HeaderSize)

@@ -103,22 +103,14 @@ func TestBriefJoin(t *testing.T) {
 		if err != nil || !reflect.DeepEqual(got, j) {
 			t.Fatalf("%d daemons: %v; got %+v, want %+v", n, err, got, j)
 		}
-		for cut := range len(b) {
-			if _, err := ParseJoin(b[:cut]); err == nil {
-				t.Fatalf("accepted %d of %d bytes", cut, len(b))
-			}
-		}
+		refusesPrefixes(t, ParseJoin, b)
 	}
 }
 
 func TestJoinRefused(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(2, 1))
 	good := AppendJoin(nil, randomJoin(rnd, 3))
-	for n := range len(good) {
-		if _, err := ParseJoin(good[:n]); err == nil {
-			t.Fatalf("accepted %d of %d bytes", n, len(good))
-		}
-	}
+	refusesPrefixes(t, ParseJoin, good)
 	for name, spoil := range map[string]func(j *Join){
 		"state zero":          func(j *Join) { j.State, j.Procs[0].State = 0, 0 },
 		"state unknown":       func(j *Join) { j.State, j.Procs[0].State = stateEnd, stateEnd },
@@ -185,11 +177,7 @@ func TestCommitRoundTrip(t *testing.T) {
 func TestCommitRefused(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(4, 1))
 	good := AppendCommit(nil, randomCommit(rnd, 3))
-	for n := range len(good) {
-		if _, err := ParseCommit(good[:n]); err == nil {
-			t.Fatalf("accepted %d of %d bytes", n, len(good))
-		}
-	}
+	refusesPrefixes(t, ParseCommit, good)
 	for name, spoil := range map[string]func(c *Commit){
 		"round zero":      func(c *Commit) { c.Round = 0 },
 		"round three":     func(c *Commit) { c.Round = 3 },

@@ -47,11 +47,7 @@ func TestQuorums(t *testing.T) {
 			if err != nil || got.IsTimed != j.IsTimed || !reflect.DeepEqual(got.Procs, j.Procs) {
 				t.Fatalf("%d procs: %v: got %+v, want %+v", n, err, got, j)
 			}
-			for cut := range len(b) {
-				if _, err := ParseJoin(b[:cut]); err == nil {
-					t.Fatalf("accepted %d of %d bytes", cut, len(b))
-				}
-			}
+			refusesPrefixes(t, ParseJoin, b)
 		}
 	}
 }

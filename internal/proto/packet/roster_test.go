@@ -31,11 +31,7 @@ func TestRosterRoundTrip(t *testing.T) {
 		if HeaderSize+len(b) > BaseDatagram {
 			t.Errorf("a roster has %d bytes", HeaderSize+len(b))
 		}
-		for n := range b {
-			if _, err := ParseRoster(b[:n]); err == nil {
-				t.Fatalf("accepts %d of %d bytes", n, len(b))
-			}
-		}
+		refusesPrefixes(t, ParseRoster, b)
 	}
 }
 
