@@ -12,8 +12,7 @@ import (
 func TestSilentHolderIsSkipped(t *testing.T) {
 	l := newLink(1)
 	l.now = time.Second
-	l.view("a", "b")
-	l.settle(t)
+	l.meet(t, "a", "b")
 	l.members = []string{"a"}
 	a, data := l.machines["a"], make([]byte, minBudgetBytes)
 	l.input("a", func(m *Machine, fx *Effects) { m.HandleUpdate(l.now, "a", 0, data, nil, fx) })
@@ -35,8 +34,7 @@ func TestSilentHolderIsSkipped(t *testing.T) {
 
 func TestHolderDropsOtherMessagesAtTheLimit(t *testing.T) {
 	l := newLink(1)
-	l.view("a")
-	l.settle(t)
+	l.meet(t, "a")
 	a := l.machines["a"]
 	for range 100 {
 		a.HandleOtherMessage(l.now, "b", minOtherBytes/10, nil)
@@ -49,8 +47,7 @@ func TestHolderDropsOtherMessagesAtTheLimit(t *testing.T) {
 // A callback that waits for a narrow link has not stalled.
 func TestWaitForTheLinkIsNoStall(t *testing.T) {
 	l := newLink(1)
-	l.view("a")
-	l.settle(t)
+	l.meet(t, "a")
 	a := l.machines["a"]
 	a.HandleEvent(l.now, nil)
 	a.NextTask(l.now)
@@ -65,12 +62,10 @@ func TestWaitForTheLinkIsNoStall(t *testing.T) {
 // A new view can have a narrower link than the one that a sender has measured.
 func TestWindowShrinksInANewView(t *testing.T) {
 	l := newLink(1)
-	l.view("a")
-	l.settle(t)
+	l.meet(t, "a")
 	a := l.machines["a"]
 	a.senders.flight.own, a.senders.flight.all = maxFlightBytes, maxFlightBytes
-	l.view("a", "b")
-	l.settle(t)
+	l.meet(t, "a", "b")
 	if !a.TryAdmit(l.now, minFlightBytes) || a.isWindowOpen(l.now) {
 		t.Error("PACED: the window of the previous view stays")
 	}
@@ -80,8 +75,7 @@ func TestWindowShrinksInANewView(t *testing.T) {
 func TestSendersBeginTogether(t *testing.T) {
 	l := newLink(1)
 	names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
-	l.view(names...)
-	l.settle(t)
+	l.meet(t, names...)
 	var sent int64
 	for _, name := range names {
 		m := l.machines[name]

@@ -131,6 +131,13 @@ func (l *link) settle(t *testing.T) {
 	}
 }
 
+// meet begins a view, and settles it.
+func (l *link) meet(t *testing.T, members ...string) {
+	t.Helper()
+	l.view(members...)
+	l.settle(t)
+}
+
 func TestFlowControl(t *testing.T) {
 	for _, tc := range []struct{ perByte, delay, wait, total time.Duration }{
 		{8000, 20 * time.Millisecond, 800 * time.Millisecond, 160 * time.Second}, // 1 Mbit/s
@@ -139,8 +146,7 @@ func TestFlowControl(t *testing.T) {
 	} {
 		l := newLink(1000)
 		l.perByte, l.delay = tc.perByte, tc.delay
-		l.view("a", "b")
-		l.settle(t)
+		l.meet(t, "a", "b")
 		t.Logf("%v a byte: 16 MB take %v, and a message waits up to %v", tc.perByte, l.now, l.longestWait)
 		if l.longestWait > tc.wait || l.now > tc.total || l.longestQueue > 64 {
 			t.Errorf("BOUNDED: %d messages in flight; want a wait of %v and a total of %v",
@@ -157,8 +163,7 @@ func TestQueuedMembers(t *testing.T) {
 	for i := range maxReceivers + 5 {
 		names = append(names, fmt.Sprint(i))
 	}
-	l.view(names...)
-	l.settle(t)
+	l.meet(t, names...)
 	if l.saves != 2 {
 		t.Errorf("%d snapshots, want 2", l.saves)
 	}
@@ -169,24 +174,20 @@ func TestReceiverMissesAnUpdate(t *testing.T) {
 	l.view("a", "b")
 	l.deliver(20)
 	l.update("a")
-	l.view("a", "b")
-	l.settle(t)
+	l.meet(t, "a", "b")
 }
 
 // Updates and a view change at any step of a merge must not let the untouched side win.
 func TestUntouchedStateStaysUntouched(t *testing.T) {
 	for steps := range 40 {
 		l := newLink(5)
-		l.view("z")
-		l.settle(t)
+		l.meet(t, "z")
 		l.update("z")
-		l.view("a", "b")
-		l.settle(t)
+		l.meet(t, "a", "b")
 		l.view("a", "b", "z")
 		l.deliver(steps)
 		l.update("a", "b", "z")
-		l.view("a", "b", "z")
-		l.settle(t)
+		l.meet(t, "a", "b", "z")
 		if got := l.machines["a"].state.history.applied; got != 2 {
 			t.Fatalf("CHOICE: after %d steps the winner has %d updates, want 2", steps, got)
 		}
@@ -204,8 +205,7 @@ func TestOlderMember(t *testing.T) {
 	} {
 		l := newLink(1)
 		l.ofOld = ofOld
-		l.view("holder")
-		l.settle(t)
+		l.meet(t, "holder")
 		l.update("holder")
 		l.view("holder", "old")
 		l.deliver(100)
@@ -217,8 +217,7 @@ func TestOlderMember(t *testing.T) {
 			t.Errorf("SURVIVES: %s: %d warnings, %d snapshots, and the phase %d", name, l.refusals, l.saves, holder.phase)
 		}
 		l.failed = nil // the member "old" has also refused itself
-		l.view("holder", "new")
-		l.settle(t)
+		l.meet(t, "holder", "new")
 		if got := l.machines["new"].state.history.applied; got != 2 {
 			t.Errorf("SURVIVES: %s: the state has %d updates afterwards, want 2", name, got)
 		}
@@ -245,8 +244,7 @@ func TestViewsDoNotHideASilentMember(t *testing.T) {
 
 func TestWireVector(t *testing.T) {
 	l := newLink(1)
-	l.view("a")
-	l.settle(t)
+	l.meet(t, "a")
 	l.update("a")
 	l.view("a")
 	const want = "45535401" + "01" + "03" + "000000020000000000000000" + // magic, status, touched holder, view

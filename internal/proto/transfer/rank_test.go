@@ -14,19 +14,16 @@ func TestIdleSideLoses(t *testing.T) {
 	for _, views := range []int{1, maxSegments + 1} {
 		for steps := 0; steps < 30; steps += min(views, 10) {
 			l := newLink(5)
-			l.view("a", "b", "z")
-			l.settle(t)
+			l.meet(t, "a", "b", "z")
 			l.update("a", "b", "z")
 			for range views {
-				l.view("z")
-				l.settle(t)
+				l.meet(t, "z")
 				l.update("z")
 			}
 			l.view("a", "b", "z")
 			l.deliver(steps)
 			l.update("a", "b", "z")
-			l.view("a", "b", "z")
-			l.settle(t)
+			l.meet(t, "a", "b", "z")
 			s := l.machines["a"].state
 			if s.history.applied != uint64(views+2) || len(s.lineage.byView.segments) > maxSegments {
 				t.Fatalf("CHOICE: %d views and %d steps leave %d updates in %d segments",
@@ -68,10 +65,8 @@ func TestIdleFounderLoses(t *testing.T) {
 func TestObsoleteStateWinsWithAllUpdates(t *testing.T) {
 	for _, updates := range []int{1, minBudgetBytes / overheadBytes} {
 		l := newLink(100)
-		l.view("b", "c")
-		l.settle(t)
-		l.view("z")
-		l.settle(t)
+		l.meet(t, "b", "c")
+		l.meet(t, "z")
 		l.update("z")
 		l.view("b", "z")
 		l.deliver(20)
@@ -146,8 +141,7 @@ func TestUpdatesWithoutAChoiceCount(t *testing.T) {
 	for _, between := range [][]string{nil, {"p"}, {"p", "q"}} {
 		l := newLink(1)
 		all := []string{"m", "n", "o", "p", "q"}
-		l.view(all...)
-		l.settle(t)
+		l.meet(t, all...)
 		l.updateBy("m", true, all...)
 		l.updateBy("m", true, "m", "n", "o")
 		l.view("p", "q")
@@ -155,11 +149,9 @@ func TestUpdatesWithoutAChoiceCount(t *testing.T) {
 			l.updateBy("p", true, "p", "q")
 		}
 		if between != nil {
-			l.view(between...)
-			l.settle(t)
+			l.meet(t, between...)
 		}
-		l.view(all...)
-		l.settle(t)
+		l.meet(t, all...)
 		if got := l.machines["m"].state.history.applied; got != 6 {
 			t.Errorf("CHOICE: after the view %v, the winner has %d updates, want 6", between, got)
 		}
@@ -169,18 +161,15 @@ func TestUpdatesWithoutAChoiceCount(t *testing.T) {
 // Updates that a side sends into a merge do not help it, even if the winner misses them.
 func TestLoserEarnsNothing(t *testing.T) {
 	l := newLink(100)
-	l.view("a", "b", "z")
-	l.settle(t)
+	l.meet(t, "a", "b", "z")
 	l.updateBy("z", false, "a", "b", "z")
-	l.view("z")
-	l.settle(t)
+	l.meet(t, "z")
 	l.updateBy("z", false, "z")
 	l.view("a", "b", "z")
 	l.updateBy("a", false, "a", "b")
 	l.deliver(20)
 	l.updateBy("a", false, "a", "b")
-	l.view("a", "b", "z")
-	l.settle(t)
+	l.meet(t, "a", "b", "z")
 	if got := l.machines["a"].state.history.applied; got != 2 {
 		t.Errorf("CHOICE: the winner has %d updates, want 2", got)
 	}
@@ -189,10 +178,8 @@ func TestLoserEarnsNothing(t *testing.T) {
 // A suspended member applies all or none of its own updates of a view.
 func TestLoserKeepsAPrefix(t *testing.T) {
 	l := newLink(100)
-	l.view("a")
-	l.settle(t)
-	l.view("z")
-	l.settle(t)
+	l.meet(t, "a")
+	l.meet(t, "z")
 	l.updateBy("z", false, "z")
 	m := l.machines["a"]
 	m.obsolete, m.side = true, nil
@@ -209,14 +196,12 @@ func TestLoserKeepsAPrefix(t *testing.T) {
 func TestEachLoserIsToldOfTheGap(t *testing.T) {
 	l := newLink(100)
 	for _, name := range []string{"a", "b", "z"} {
-		l.view(name)
-		l.settle(t)
+		l.meet(t, name)
 	}
 	l.updateBy("z", false, "z")
 	l.view("a", "b", "z")
 	l.deliver(30)
-	l.view("a", "b")
-	l.settle(t)
+	l.meet(t, "a", "b")
 	if l.gaps != 2 {
 		t.Errorf("REPORTED: %d of 2 members have got ErrUpdatesMissing", l.gaps)
 	}
