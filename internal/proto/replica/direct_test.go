@@ -224,9 +224,7 @@ func TestReadWithFullDisks(t *testing.T) {
 	committed := a.Committed()
 	r.update(a)
 	for _, m := range []*Machine{a, b} {
-		var fx Effects
-		m.HandleDiskError(DiskFull, &fx)
-		r.order(m, &fx)
+		r.failDisk(m, DiskFull)
 	}
 	if got := r.orderedIndex(c); got != committed {
 		t.Errorf("DATA-2: the read index is %d, want %d", got, committed)
@@ -258,16 +256,11 @@ func TestReadDuringRemoval(t *testing.T) {
 		r.write(a)
 		r.tell(b, a, r.write(b))
 		want := a.Committed()
-		var fx Effects
-		if err := a.RemoveVoter("b", &fx); err != nil { // a would refuse once it knows of the full disks
-			t.Fatal(err)
-		}
+		removal := r.proposeRemoval(a, "b") // a would refuse once it knows of the full disks
 		for _, name := range full {
-			var fx Effects
-			r.all[name-'a'].HandleDiskError(DiskFull, &fx)
-			r.order(r.all[name-'a'], &fx)
+			r.failDisk(r.all[name-'a'], DiskFull)
 		}
-		r.order(a, &fx)
+		r.order(a, removal)
 		if got := r.orderedIndex(c); got < want {
 			t.Errorf("DATA-2: full disks %s: the read index is %d, and a has committed %d", full, got, want)
 		} else if got > want {

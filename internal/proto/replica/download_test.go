@@ -5,7 +5,6 @@ package replica
 import (
 	"bytes"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,17 +28,11 @@ func withSmallParts(w *world) { w.partBytes = 20 + w.r.IntN(100) }
 func TestModelCopies(t *testing.T) {
 	var resumed atomic.Int64
 	play := func(seed uint64, verbose bool) *world {
-		return newWorldWith(seed, verbose, withSmallParts).play(slices.Concat(copyActions, actions))
-	}
-	few := testlong.Size[uint64](t, 50, 300)
-	testseed.Each(t, few, 30_000, func(seed uint64) string {
-		w := play(seed, false)
+		w := newWorldWith(seed, verbose, withSmallParts).play(slices.Concat(copyActions, actions))
 		resumed.Add(int64(len(w.resumed)))
-		if w.bad != "" {
-			return w.bad + "\n" + strings.Join(play(seed, true).trace, "\n")
-		}
-		return ""
-	})
+		return w
+	}
+	eachSchedule(t, testlong.Size[uint64](t, 50, 300), 30_000, play)
 	t.Logf("%d configurations with a resumed copy", resumed.Load())
 	if testseed.Several() && resumed.Load() == 0 {
 		t.Error("no copy was resumed")

@@ -6,11 +6,7 @@ import "testing"
 
 // A replica copies a snapshot without a lineage, as 0.1.0 has stored it, in the epoch after a conflict.
 func TestFamilyOutlastsCopyWithoutLineage(t *testing.T) {
-	r := &ringOf{t: t}
-	a := replicaOf("a", 1)
-	b := replicaOf("b", 2)
-	c := replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	family, restored := a.Family(), restarted(b, Sound)
 	r.form(a, b)
 	r.update(a)

@@ -219,14 +219,11 @@ func runForks(seed uint64, verbose bool) (w *world) {
 func TestForks(t *testing.T) {
 	var renamed, dropped atomic.Int64
 	few := testlong.Size[uint64](t, 150, 500)
-	testseed.Each(t, few, 5000, func(seed uint64) string {
-		w := runForks(seed, false)
+	eachSchedule(t, few, 5000, func(seed uint64, verbose bool) *world {
+		w := runForks(seed, verbose)
 		renamed.Add(int64(w.forks.renamed))
 		dropped.Add(int64(w.forks.dropped))
-		if w.bad != "" {
-			return w.bad + "\n" + strings.Join(runForks(seed, true).trace, "\n")
-		}
-		return ""
+		return w
 	})
 	t.Logf("%d daemons gave up committed entries, %d updates were dropped", renamed.Load(), dropped.Load())
 	if testseed.Several() && (renamed.Load() == 0 || dropped.Load() == 0) {

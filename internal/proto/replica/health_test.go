@@ -19,9 +19,7 @@ func restarted(m *Machine, h Health) *Machine {
 
 // A doubtful voter counts only when all voters are there.
 func TestDoubt(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	r.update(a)
 	a, b = restarted(a, Doubtful), restarted(b, Doubtful)
 	r.form(a, c)
@@ -41,17 +39,12 @@ func TestDoubt(t *testing.T) {
 // copy, and b must not count without c.
 func TestDoubtDuringRemoval(t *testing.T) {
 	for _, committed := range []bool{false, true} {
-		r := &ringOf{t: t}
-		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-		r.form(a, b, c)
+		r, a, b, c := orderedVoters(t)
 		r.update(a)
-		var fx Effects
-		if err := a.RemoveVoter("c", &fx); err != nil {
-			t.Fatal(err)
-		}
+		removal := r.proposeRemoval(a, "c")
 		short := restarted(b, Doubtful)
 		if committed {
-			r.order(a, &fx)
+			r.order(a, removal)
 			if r.form(a, short); a.State() != StateStarted {
 				t.Errorf("LIVE: after the removal has committed, a is %v without c", a.State())
 			}
@@ -59,7 +52,7 @@ func TestDoubtDuringRemoval(t *testing.T) {
 		}
 		r.all = []*Machine{a}
 		a.HandleSignal(&Effects{})
-		r.order(a, &fx)
+		r.order(a, removal)
 		r.form(b, c)
 		r.update(b)
 		if r.form(a, short); a.State() != StateWaiting {
@@ -93,9 +86,7 @@ func TestLoneVoter(t *testing.T) {
 
 // An operator continues with the rest of a damaged log, because there is no other one.
 func TestRecoverDamaged(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	r.update(a)
 	a, b, c = restarted(a, Damaged), New(b.cfg, &DurableState{Health: Damaged}), replicaOf("c", 3)
 	r.form(a, b, c)
@@ -107,11 +98,7 @@ func TestRecoverDamaged(t *testing.T) {
 			t.Errorf("LIVE: %v", p)
 		}
 	}()
-	var fx Effects
-	if err := c.Recover("a", 5000, &fx); err != nil {
-		t.Fatal(err)
-	}
-	r.order(c, &fx)
+	r.choose(c, "a", 5000)
 	started(t, 8, a, b, c)
 	for _, m := range r.all {
 		if change, _ := m.Since(Mark{}); change.Replaces != (m != c) {
@@ -195,11 +182,7 @@ func TestFirstComparison(t *testing.T) {
 
 func (r *ringOf) recover(m *Machine) {
 	r.t.Helper()
-	var fx Effects
-	if err := m.Recover(m.cfg.Me, 9000, &fx); err != nil {
-		r.t.Fatal(err)
-	}
-	r.order(m, &fx)
+	r.choose(m, m.cfg.Me, 9000)
 	r.outlastLeases()
 }
 
@@ -227,9 +210,7 @@ func TestDamageAfterRecovery(t *testing.T) {
 
 // The damaged log of c names the newest term, but lacks an update. The others do not know yet that it has committed.
 func TestDamagedLogIsNotChosen(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	short, _, _ := c.DurableState()
 	r.update(a)
 	whole, _, _ := a.DurableState()
@@ -246,9 +227,7 @@ func TestDamagedLogIsNotChosen(t *testing.T) {
 
 // Only a and c have an update, and both lose it to damage.
 func TestDamagedVoterDoesNotCount(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	short, _, _ := c.DurableState()
 	r.form(a, c)
 	r.update(a)
@@ -260,11 +239,7 @@ func TestDamagedVoterDoesNotCount(t *testing.T) {
 
 // The chosen state has lost its lineage, so only the donor's log shows the fork. A snapshot hides the lost update.
 func TestForkThatOnlyTheDonorShows(t *testing.T) {
-	r := &ringOf{t: t}
-	a := replicaOf("a", 1)
-	b := replicaOf("b", 2)
-	c := replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	restored := restarted(b, Sound)
 	r.form(b, c)
 	r.update(c)
@@ -282,20 +257,12 @@ func TestForkThatOnlyTheDonorShows(t *testing.T) {
 
 // A disk loses a whole term, so that its log ends with an uncommitted removal that the other voter lacks.
 func TestDoubtfulLogHasOnlyRemoval(t *testing.T) {
-	r := &ringOf{t: t, direct: true}
-	a := replicaOf("a", 1)
-	b := replicaOf("b", 2)
-	c := replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := threeVoters(t)
 	r.update(a)
-	var fx Effects
-	err := a.RemoveVoter("c", &fx)
-	if err != nil {
-		t.Fatal(err)
-	}
+	removal := r.proposeRemoval(a, "c")
 	r.all = []*Machine{a}
 	a.HandleSignal(&Effects{})
-	r.order(a, &fx)
+	r.order(a, removal)
 	short := restarted(a, Doubtful)
 	r.form(restarted(b, Sound), c) // b writes nothing
 	r.form(a, c)

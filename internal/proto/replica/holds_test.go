@@ -34,12 +34,11 @@ func TestHolds(t *testing.T) {
 		update("update", 0)
 	}
 
-	var trouble, add Effects
-	b.HandleDiskError(DiskFull, &trouble)
-	r.order(b, &trouble)
+	r.failDisk(b, DiskFull)
 	update("the disk works again", 1)
 	update("update after disk trouble", 0)
 
+	var add Effects
 	if err := a.AddVoter("b", &add); err != nil {
 		t.Fatal(err)
 	}

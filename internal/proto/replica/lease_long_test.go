@@ -4,7 +4,6 @@ package replica
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 	"evensong/internal/proto/rtt"
 	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
-	"evensong/internal/testing/testseed"
 )
 
 // wantLease gives a replica the estimates with which it asks for a lease of some length.
@@ -72,13 +70,7 @@ func TestModelLongLeases(t *testing.T) {
 		}).play(slices.Concat([]action{{4, (*world).abandon}}, actions))
 	}
 	few := testlong.Size[uint64](t, 30, 150)
-	testseed.Each(t, few, 5000, func(seed uint64) string {
-		bad := play(seed, false).bad
-		if bad != "" {
-			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
-		}
-		return bad
-	})
+	eachSchedule(t, few, 5000, play)
 }
 
 // pass lets time pass, and delivers the messages of the replicas' timers.
@@ -138,6 +130,14 @@ func threeVoters(t *testing.T) (r *ringOf, a, b, c *Machine) {
 	return r, r.all[0], r.all[1], r.all[2]
 }
 
+// orderedVoters returns a ring of three that acknowledge their writes in the order.
+func orderedVoters(t *testing.T) (r *ringOf, a, b, c *Machine) {
+	t.Helper()
+	r = &ringOf{t: t}
+	r.form(replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3))
+	return r, r.all[0], r.all[1], r.all[2]
+}
+
 // Old rules have no bound for leases, so a lease stays short until their raise.
 func TestLongLeaseNeedsBound(t *testing.T) {
 	r := &ringOf{t: t, direct: true}
@@ -163,12 +163,7 @@ func TestLongLeaseBeforeRecovery(t *testing.T) {
 		r.form(a, b)
 		r.lease(a, data.MaxReadLease)
 		r.form(c)
-		var fx Effects
-		err := c.Recover("c", 9000, &fx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.order(c, &fx)
+		r.choose(c, "c", 9000)
 		if restarts {
 			r.form(r.restart(c))
 		}

@@ -236,9 +236,7 @@ var leaseActions = []action{
 
 // A message arrives after the leases of a restart have run out, but before the owner's timer has fired.
 func TestMessageBeforeTimer(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	a.cfg.Now = r.now() + time.Second // the time of the next configuration
 	b.cfg.Now = a.cfg.Now
 	a, b = restarted(a, Sound), restarted(b, Sound)

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"runtime/debug"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -422,8 +421,8 @@ func runLinear(seed uint64, verbose bool) (l *linear) {
 // TestLinear checks histories.
 func TestLinear(t *testing.T) {
 	var histories, ended, latest, pages, joined, refused atomic.Uint64
-	testseed.Each(t, testlong.Size[uint64](t, 50, 150), 1000, func(seed uint64) (bad string) {
-		l := runLinear(seed, false)
+	eachSchedule(t, testlong.Size[uint64](t, 50, 150), 1000, func(seed uint64, verbose bool) *world {
+		l := runLinear(seed, verbose)
 		histories.Add(1)
 		ended.Add(uint64(l.history.Ended()))
 		latest.Add(uint64(l.latest))
@@ -432,10 +431,7 @@ func TestLinear(t *testing.T) {
 			joined.Add(uint64(u.Joined))
 			refused.Add(uint64(u.Refused))
 		}
-		if l.w.bad != "" {
-			bad = l.w.bad + "\n" + strings.Join(runLinear(seed, true).w.trace, "\n")
-		}
-		return bad
+		return l.w
 	})
 	t.Logf("%d calls ended in %d histories, %d latest reads with a lease, %d with a page", ended.Load(), histories.Load(), latest.Load(), pages.Load())
 	t.Logf("%d operations joined a shared update, %d were refused", joined.Load(), refused.Load())

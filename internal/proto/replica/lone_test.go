@@ -78,11 +78,7 @@ func TestLoneDaemonsJoin(t *testing.T) {
 				if shown := all[0].VoterStates(); len(shown) != 3 {
 					t.Errorf("operators see the voters %v", shown)
 				}
-				var fx Effects
-				if err := all[2].Recover(users[0], 1e6, &fx); err != nil {
-					t.Fatal(err)
-				}
-				r.order(all[2], &fx)
+				r.choose(all[2], users[0], 1e6)
 			}
 			r.allVote(used != 0)
 			for _, m := range all {
@@ -113,11 +109,7 @@ func TestLoneDaemonsReload(t *testing.T) {
 
 	// An operator's choice of one voter stays.
 	for _, name := range []string{"b", "c"} {
-		var fx Effects
-		if err := a.RemoveVoter(name, &fx); err != nil {
-			t.Fatal(err)
-		}
-		r.order(a, &fx)
+		r.order(a, r.proposeRemoval(a, name))
 	}
 	r.form(a, b, c)
 	if len(a.VoterStates()) != 1 {
@@ -127,9 +119,7 @@ func TestLoneDaemonsReload(t *testing.T) {
 
 // A new host has run alone, and joins a cluster whose data is older.
 func TestLoneDaemonMeetsCluster(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	r.update(a)
 	name := a.Epoch()
 	d := joined(r.alone("d", 4, true), "d", "a", "b", "c", "d")
@@ -146,9 +136,7 @@ func TestLoneDaemonMeetsCluster(t *testing.T) {
 // The new host of a voter has run alone under the voter's name.
 func TestLoneDaemonReplacesVoter(t *testing.T) {
 	for _, used := range []bool{false, true} {
-		r := &ringOf{t: t}
-		a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-		r.form(a, b, c)
+		r, a, b, c := orderedVoters(t)
 		r.update(a)
 		name := a.Epoch()
 		c = r.alone("c", 4, used)
@@ -175,11 +163,8 @@ func TestLoneDaemonReplacesOnlyVoter(t *testing.T) {
 		if b.State() != StateWaiting || b.Epoch() != name {
 			t.Fatalf("LOST: ID %d, used %t: b is %v with the data %d, and had %d", id, used, b.State(), b.Epoch(), name)
 		}
-		var fx Effects
-		if err := b.Recover("b", 1e6, &fx); err != nil {
-			t.Fatal(err)
-		}
-		if r.order(b, &fx); a.State() != StateStarted || a.Committed() <= length {
+		r.choose(b, "b", 1e6)
+		if a.State() != StateStarted || a.Committed() <= length {
 			t.Errorf("used %t: after the operator's choice, a is %v with %d entries", used, a.State(), a.Committed())
 		}
 	}
@@ -187,9 +172,7 @@ func TestLoneDaemonReplacesOnlyVoter(t *testing.T) {
 
 // A blank log still says which absent voters may have updates.
 func TestBlankLogOfOtherVoters(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	r.form(a, b)
 	r.update(a)
 	c = joined(c, "c", "c")

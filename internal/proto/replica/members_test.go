@@ -302,10 +302,7 @@ func TestRulesOfEmptyRecovery(t *testing.T) {
 
 // The advice names swapped state directories.
 func TestSwappedDirectories(t *testing.T) {
-	r := &ringOf{t: t, direct: true}
-	a := replicaOf("a", 1)
-	b, c := replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := threeVoters(t)
 	r.update(a)
 	b.cfg.Me = "c"
 	c.cfg.Me = "b"

@@ -164,13 +164,7 @@ func TestOldDirectories(t *testing.T) {
 		recoveries.Add(int64(w.recoveries))
 		return w
 	}
-	testseed.Each(t, testlong.Size[uint64](t, 20, 300), 3000, func(seed uint64) string {
-		bad := play(seed, false).bad
-		if bad != "" {
-			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
-		}
-		return bad
-	})
+	eachSchedule(t, testlong.Size[uint64](t, 20, 300), 3000, play)
 	t.Logf("%d old directories had a quorum beside the cluster's, after %d recoveries", splits.Load(), recoveries.Load())
 	if testseed.Several() && !t.Failed() && min(splits.Load(), recoveries.Load()) == 0 {
 		t.Error("the model did nothing")

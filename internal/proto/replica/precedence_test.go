@@ -378,19 +378,11 @@ func TestForgottenLogIsNotAside(t *testing.T) {
 
 // Two voters with equal logs are each recovered alone, with clocks that are behind.
 func TestRecoveriesWithLateClocks(t *testing.T) {
-	r := &ringOf{t: t}
-	a := replicaOf("a", 1)
-	b := replicaOf("b", 2)
-	r.form(a, b, replicaOf("c", 3))
+	r, a, b, _ := orderedVoters(t)
 	r.update(a)
 	for _, m := range []*Machine{a, b} {
 		r.form(m)
-		var fx Effects
-		err := m.Recover(m.cfg.Me, 1, &fx)
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.order(m, &fx)
+		r.choose(m, m.cfg.Me, 1)
 	}
 	if familyOf(a) == familyOf(b) {
 		t.Errorf("REPLACED: the data of both recoveries passes for the family %d", familyOf(a))
@@ -417,9 +409,7 @@ func TestClusterOfTwoMeetsNewcomer(t *testing.T) {
 
 // Entries that the daemons make themselves are no use. The status tells the operator how to go on.
 func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, _ := orderedVoters(t)
 	r.update(a)
 	epoch := a.Epoch()
 	empty := []*Machine{replicaOf("a", 4), replicaOf("b", 5), replicaOf("c", 6)}
@@ -446,9 +436,7 @@ func TestUnusedMajorityWaitsForUsedData(t *testing.T) {
 
 // The log of b is damaged before its first update of a user. It meets stray data, and no other voter.
 func TestDamagedDataMayBeUsed(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, _ := orderedVoters(t)
 	disk, _, _ := b.DurableState()
 	r.update(a)
 	b = New(b.cfg, disk.copyWith(Damaged))
@@ -460,9 +448,7 @@ func TestDamagedDataMayBeUsed(t *testing.T) {
 
 // The chosen daemon is cut off before the others have its data. Their old data stays given up.
 func TestChoiceOutlastsItsDonor(t *testing.T) {
-	r := &ringOf{t: t}
-	a := replicaOf("a", 1)
-	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
+	r, a, _, _ := orderedVoters(t)
 	r.update(a)
 	b, c := replicaOf("b", 5), replicaOf("c", 6)
 	r.form(replicaOf("a", 4), b, c)

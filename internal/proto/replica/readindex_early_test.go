@@ -13,18 +13,11 @@ func TestEarlyAnswer(t *testing.T) {
 		"calm": func(_ *ringOf, a *Machine) { a.HandlePreviewed(1) },
 		"a message that the replica has not seen": func(*ringOf, *Machine) {},
 		"an uncommitted list": func(r *ringOf, a *Machine) {
-			var fx Effects
-			err := a.RemoveVoter("c", &fx)
-			if err != nil {
-				t.Fatal(err)
-			}
-			r.order(a, &fx)
+			r.order(a, r.proposeRemoval(a, "c"))
 			a.HandlePreviewed(1)
 		},
 		"a disk error": func(r *ringOf, a *Machine) {
-			var fx Effects
-			r.all[2].HandleDiskError(DiskFull, &fx)
-			r.order(r.all[2], &fx)
+			r.failDisk(r.all[2], DiskFull)
 			a.HandlePreviewed(1)
 		},
 	} {
@@ -50,6 +43,16 @@ func TestEarlyAnswer(t *testing.T) {
 	}
 }
 
+// deliverOwn delivers the messages of a replica only to itself.
+func (r *ringOf) deliverOwn(m *Machine, now time.Duration, sent, out *Effects) {
+	r.t.Helper()
+	for _, s := range sent.Sends {
+		if err := m.HandleMessage(now, now, m.cfg.Me, s.Payload, out); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+}
+
 // Open questions are bounded. If their datagrams are lost, each read gets its answer through the order.
 func TestLostQuestions(t *testing.T) {
 	r := directRing(t, 3)
@@ -59,12 +62,7 @@ func TestLostQuestions(t *testing.T) {
 		a.Ask(r.now(), Read{Conn: 1}, 0, &Effects{})
 	}
 	a.Advance(a.Deadline(), &late)
-	for _, s := range late.Sends {
-		err := a.HandleMessage(r.now(), r.now(), "a", s.Payload, &out)
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	r.deliverOwn(a, r.now(), &late, &out)
 	if len(out.Reads) != maxQuestions || out.Reads[0].Position != a.Len() || a.Reading() {
 		t.Errorf("LIVE: the reads get %v", out.Reads)
 	}
@@ -91,12 +89,7 @@ func TestVotersChangeAfterEarlyAnswer(t *testing.T) {
 	}
 	now := r.now() + time.Minute
 	a.Advance(now, &late)
-	for _, s := range late.Sends {
-		err = a.HandleMessage(now, now, "a", s.Payload, &out)
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
+	r.deliverOwn(a, now, &late, &out)
 	a.HandleDelivered(1, &out)
 	if len(out.Reads) != 1 || out.Reads[0].Position != a.Len() {
 		t.Errorf("LIVE: the read gets %v", out.Reads)
@@ -112,16 +105,9 @@ func TestOrderedReadIndexWithAnyID(t *testing.T) {
 		a.ReadIndex(r.now(), id, 0, &Effects{})
 		now := r.now() + time.Minute
 		a.Advance(now, &late)
-		for _, s := range late.Sends {
-			err := a.HandleMessage(now, now, "a", s.Payload, &out)
-			if err != nil {
-				t.Fatal(err)
-			}
-		}
+		r.deliverOwn(a, now, &late, &out)
 		for _, m := range r.all { // with failing disks, the replica asks only in the order
-			var fx Effects
-			m.HandleDiskError(DiskFails, &fx)
-			r.order(m, &fx)
+			r.failDisk(m, DiskFails)
 		}
 		var ordered Effects
 		a.ReadIndex(now, id, 0, &ordered)

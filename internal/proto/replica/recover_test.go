@@ -100,6 +100,33 @@ func (r *ringOf) update(from *Machine) {
 	r.order(from, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, []byte("x"))}}})
 }
 
+// choose lets an operator recover the data of a daemon through a replica, at a time of the wall clock.
+func (r *ringOf) choose(at *Machine, from string, clock uint64) {
+	r.t.Helper()
+	var fx Effects
+	if err := at.Recover(from, clock, &fx); err != nil {
+		r.t.Fatal(err)
+	}
+	r.order(at, &fx)
+}
+
+// proposeRemoval lets an operator remove a voter through a replica, and returns the messages without ordering them.
+func (r *ringOf) proposeRemoval(at *Machine, name string) *Effects {
+	r.t.Helper()
+	fx := new(Effects)
+	if err := at.RemoveVoter(name, fx); err != nil {
+		r.t.Fatal(err)
+	}
+	return fx
+}
+
+func (r *ringOf) failDisk(m *Machine, trouble DiskError) {
+	r.t.Helper()
+	var fx Effects
+	m.HandleDiskError(trouble, &fx)
+	r.order(m, &fx)
+}
+
 func replicaOf(name string, id uint64) *Machine {
 	return New(Config{Me: name, ID: id, Voters: []string{"a", "b", "c"}}, nil)
 }
@@ -142,11 +169,7 @@ func TestRecover(t *testing.T) {
 	refused(d, "", ErrNoSeat)
 
 	r.form(c, d)
-	var fx Effects
-	if err := d.Recover("d", 5000, &fx); err != nil {
-		t.Fatal(err)
-	}
-	r.order(d, &fx)
+	r.choose(d, "d", 5000)
 	r.outlastLeases()
 	started(t, first+3, c, d) // with the entries for the epoch, the term and the wait
 	r.update(c)
@@ -194,9 +217,7 @@ func TestRecover(t *testing.T) {
 
 // TestReplacedVoter: another daemon takes the name of a voter, and votes once it has the data.
 func TestReplacedVoter(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	r.update(a)
 	other := replicaOf("a", 7)
 	r.form(other, b, c)
@@ -314,11 +335,7 @@ func TestOlderCopy(t *testing.T) {
 
 	c = New(c.cfg, disk)
 	r.form(d, c, replicaOf("e", 5))
-	var fx Effects
-	if err := d.Recover("c", 5000, &fx); err != nil {
-		t.Fatal(err)
-	}
-	r.order(d, &fx)
+	r.choose(d, "c", 5000)
 	r.outlastLeases()
 	for _, m := range r.all {
 		if m.State() != StateStarted || m.Committed() != disk.Committed+3 || m.Snapshot() != nil {
@@ -341,12 +358,7 @@ func TestOlderCopyBesideFreedSnapshot(t *testing.T) {
 	r.update(a)
 
 	r.form(d, New(c.cfg, disk), replicaOf("e", 5))
-	var fx Effects
-	err := d.Recover("c", 5000, &fx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.order(d, &fx)
+	r.choose(d, "c", 5000)
 	r.outlastLeases()
 	started(t, uint64(disk.Committed)+3, r.all...)
 	if d.Resets() == 0 || d.Snapshot() != nil {
@@ -356,9 +368,7 @@ func TestOlderCopyBesideFreedSnapshot(t *testing.T) {
 
 // Two operators change the same list of voters. Only the first change counts.
 func TestConcurrentChangesOfVoters(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	var first, second Effects
 	err := errors.Join(a.RemoveVoter("b", &first), b.RemoveVoter("c", &second))
 	if err != nil {

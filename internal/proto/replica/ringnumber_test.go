@@ -13,10 +13,7 @@ func jumped(m *Machine) *Machine {
 // Without the doubt, b adopts a high term with a after its jump. Then a, which has written nothing, loses its number,
 // too. The log of b would win over all that a and c commit in a lower term.
 func TestTwoLostRingNumbers(t *testing.T) {
-	r := &ringOf{t: t}
-	a, b := replicaOf("a", 1), replicaOf("b", 2)
-	c := replicaOf("c", 3)
-	r.form(a, b, c)
+	r, a, b, c := orderedVoters(t)
 	r.update(a)
 	b = jumped(b)
 	r.n = b.cfg.RingJump + 10

@@ -368,16 +368,11 @@ func TestRecoverAtDaemonWithoutVote(t *testing.T) {
 	r.form(New(cfg, nil), b)
 	r.order(b, &Effects{Sends: []Send{{evs.Safe, AppendUpdate(nil, []byte(putMark))}}})
 	r.form(b)
-	var fx Effects
-	err := b.Recover("", 1e9, &fx)
+	err := b.Recover("", 1e9, &Effects{})
 	if !errors.Is(err, ErrNoSeat) {
 		t.Errorf("without a copy, the error is %v", err)
 	}
-	err = b.Recover("b", 1e9, &fx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.order(b, &fx)
+	r.choose(b, "b", 1e9)
 	disk, _, _ := b.DurableState()
 	b = New(b.cfg, disk)
 	cfg.ID = 3
@@ -391,9 +386,7 @@ func TestRecoverAtDaemonWithoutVote(t *testing.T) {
 
 // A daemon without a majority, or one that still copies, knows only its file or an old list.
 func TestVotersOfDaemonThatCannotKnow(t *testing.T) {
-	r := &ringOf{t: t}
-	a := replicaOf("a", 1)
-	r.form(a, replicaOf("b", 2), replicaOf("c", 3))
+	r, a, _, _ := orderedVoters(t)
 	r.form(a)
 	for _, err := range []error{a.AddVoter("b", &Effects{}), a.RemoveVoter("d", &Effects{})} {
 		if !errors.Is(err, ErrNotStarted) {

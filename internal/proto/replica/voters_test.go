@@ -49,20 +49,13 @@ func (r *ringOf) mustAdd(at *Machine, name string) {
 	}
 }
 
-func (r *ringOf) failDisk(m *Machine) {
-	r.t.Helper()
-	var fx Effects
-	m.HandleDiskError(DiskFails, &fx)
-	r.order(m, &fx)
-}
-
 // If b and c alone committed the addition of c, only b of the old voters would have it. After the log of b has lost its
 // end, a and b would continue without c, and so without the updates that only c has.
 func TestThirdVoterNeedsBothOthers(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)
 	before := b.Committed()
 	r.mustAdd(b, "c")
-	r.failDisk(a)
+	r.failDisk(a, DiskFails)
 	r.update(b)
 	r.writeAll(b, c)
 	if b.Committed() != before {
@@ -193,13 +186,10 @@ func TestRecoveryWithThirdVoter(t *testing.T) {
 // copy, and b must not continue as the single voter.
 func TestDoubtDuringRemovalOfSecondVoter(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)
-	var fx Effects
-	if err := c.RemoveVoter("a", &fx); err != nil {
-		t.Fatal(err)
-	}
+	removal := r.proposeRemoval(c, "a")
 	short := restarted(b, Doubtful)
 	r.all = []*Machine{c}
-	r.order(c, &fx)
+	r.order(c, removal)
 	r.form(a, b)
 	r.update(a)
 	r.writeAll(a, b)
@@ -216,7 +206,7 @@ func TestDoubtDuringRemovalOfSecondVoter(t *testing.T) {
 // A change that cannot commit would block all further ones.
 func TestChangeWithFailingDisk(t *testing.T) {
 	r, a, b, c := twoVoters(t, true)
-	r.failDisk(a)
+	r.failDisk(a, DiskFails)
 	if why := b.WhyBlocked().String(); !strings.HasSuffix(why, "voters remove a") {
 		t.Errorf("updates are blocked, because %s", why)
 	}
@@ -228,11 +218,7 @@ func TestChangeWithFailingDisk(t *testing.T) {
 		t.Errorf("the removal of b returns %v", err)
 	}
 
-	var fx Effects
-	if err = b.RemoveVoter("a", &fx); err != nil {
-		t.Fatal(err)
-	}
-	r.order(b, &fx)
+	r.order(b, r.proposeRemoval(b, "a"))
 	r.writeAll(b)
 	if err = b.AddVoter("a", &Effects{}); !errors.Is(err, ErrCannotWrite) {
 		t.Errorf("the addition of a returns %v", err)
@@ -257,13 +243,7 @@ func TestModelVoters(t *testing.T) {
 		tear := func(w *world, d int) { tears.Add(int64(flag(w.changeAndTear(d)))) }
 		return w.play(append([]action{{12, tear}}, actions...))
 	}
-	testseed.Each(t, testlong.Size[uint64](t, 100, 600), 30_000, func(seed uint64) string {
-		bad := play(seed, false).bad
-		if bad != "" {
-			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
-		}
-		return bad
-	})
+	eachSchedule(t, testlong.Size[uint64](t, 100, 600), 30_000, play)
 	if testseed.Several() && tears.Load() == 0 {
 		t.Error("no log has lost a change of the voters")
 	}
@@ -324,17 +304,10 @@ func (w *world) lacksWitness(set uint8, best *choice.Report, counting map[Voter]
 
 // A change of the voters is void if a later configuration delivers it, because other daemons hold the log there.
 func TestLateChangeOfVoters(t *testing.T) {
-	r := &ringOf{t: t}
-	a := replicaOf("a", 1)
-	b := replicaOf("b", 2)
-	c := replicaOf("c", 3)
-	r.form(a, b, c)
-	var fx Effects
-	if err := a.RemoveVoter("b", &fx); err != nil {
-		t.Fatal(err)
-	}
+	r, a, b, _ := orderedVoters(t)
+	removal := r.proposeRemoval(a, "b")
 	r.form(a, b)
-	r.order(a, &fx)
+	r.order(a, removal)
 	if got := a.Voting(); len(got) != 3 || a.State() != StateStarted {
 		t.Errorf("LIVE: a is %v, with the voters %v", a.State(), got)
 	}

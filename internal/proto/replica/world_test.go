@@ -1011,6 +1011,18 @@ func (w *world) mustCommit(c *conf) {
 	w.fail("LIVE: all faults are over, and the replicas do not come to rest")
 }
 
+// eachSchedule plays a schedule for each seed. It repeats a failed one to get its trace.
+func eachSchedule(t *testing.T, few, many uint64, play func(seed uint64, verbose bool) *world) {
+	t.Helper()
+	testseed.Each(t, few, many, func(seed uint64) string {
+		bad := play(seed, false).bad
+		if bad != "" {
+			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
+		}
+		return bad
+	})
+}
+
 // With this seed, the data begins without a daemon, which arrives before the first commit.
 func TestFirstCommitAfterLateDaemon(t *testing.T) {
 	if w := run(1584, false); w.bad != "" {
@@ -1061,11 +1073,5 @@ func TestModelTurns(t *testing.T) {
 		return newWorldWith(seed, verbose, func(w *world) { w.named = true }).play(actions)
 	}
 	few := testlong.Size[uint64](t, 100, 600)
-	testseed.Each(t, few, 30_000, func(seed uint64) string {
-		bad := play(seed, false).bad
-		if bad != "" {
-			bad += "\n" + strings.Join(play(seed, true).trace, "\n")
-		}
-		return bad
-	})
+	eachSchedule(t, few, 30_000, play)
 }
