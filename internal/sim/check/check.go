@@ -190,8 +190,8 @@ type rule struct {
 	check       func(*index, *sink)
 }
 
-// rules in the order of the guarantees. Not here: GRP-17 compares two histories (Fairness), and the LIVE rules and VS-8
-// take bounds (live.go, FlushBounded).
+// rules in the order of the guarantees. Not here: GRP-17 compares two histories (Fairness), VS-8 takes a bound
+// (FlushBounded), and package sim checks the LIVE rules while it runs.
 var rules = []rule{
 	{"TRACE", "the history is well formed", needNothing, checkTrace},
 	{"EVS-1", "integrity", needConfs, checkEVS1},

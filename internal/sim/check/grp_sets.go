@@ -3,6 +3,7 @@
 package check
 
 import (
+	"maps"
 	"slices"
 
 	"evensong/internal/proto/evs"
@@ -313,12 +314,7 @@ func checkGRP18(x *index, s *sink) {
 	}
 	for _, k := range keys {
 		t := sets[k]
-		msgs := make([]int32, 0, len(t.got))
-		for m := range t.got {
-			msgs = append(msgs, m)
-		}
-		slices.Sort(msgs)
-		for _, m := range msgs {
+		for _, m := range slices.Sorted(maps.Keys(t.got)) {
 			want := len(t.installs)
 			for _, in := range t.installs {
 				if x.inst[in].session == x.cmsgs[m].sender {

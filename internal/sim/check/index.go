@@ -4,6 +4,7 @@ package check
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"evensong/internal/proto/evs"
@@ -26,7 +27,6 @@ type index struct {
 	stays   []stay
 	names   []string  // configured names of daemons, sorted
 	lives   [][]int   // by name: its incarnations in order of their start
-	nameOf  []int     // proc -> name
 	unmatch unmatched // see sentElsewhere
 	usesVS  bool      // there are records of virtual synchrony
 
@@ -66,7 +66,6 @@ type conf struct {
 // ring is the order of one regular configuration.
 type ring struct {
 	id    evs.RingID
-	conf  int32   // its regular configuration
 	msgs  []int32 // all messages sent or delivered, by (seq, index)
 	stays []int32
 	// bySeq finds the first message of a seq; the others of the packet are chained. Only a broken record has a position
@@ -168,9 +167,8 @@ func (x *index) ring(id evs.RingID) int {
 	}
 	r := len(x.rings)
 	x.ringOf[id] = r
-	x.rings = append(x.rings, ring{id: id, conf: -1, by: map[int32][]int32{}})
-	c := x.conf(evs.RegularID(id))
-	x.rings[r].conf = int32(c)
+	x.rings = append(x.rings, ring{id: id, by: map[int32][]int32{}})
+	x.conf(evs.RegularID(id)) // each ring has its regular configuration, even if no process installs it
 	return r
 }
 
@@ -398,18 +396,11 @@ func (x *index) orderLives() {
 			byName[x.procs[p].id.Name] = append(byName[x.procs[p].id.Name], p)
 		}
 	}
-	x.nameOf = make([]int, len(x.procs))
-	for name := range byName {
-		x.names = append(x.names, name)
-	}
-	slices.Sort(x.names)
-	for n, name := range x.names {
+	x.names = slices.Sorted(maps.Keys(byName))
+	for _, name := range x.names {
 		lives := byName[name]
 		slices.SortStableFunc(lives, func(a, b int) int { return x.before(x.procs[a].events[0].rec, x.procs[b].events[0].rec) })
 		x.lives = append(x.lives, lives)
-		for _, p := range lives {
-			x.nameOf[p] = n
-		}
 	}
 }
 

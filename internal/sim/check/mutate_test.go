@@ -75,6 +75,17 @@ func atQuietEnd(recs []evs.Trace) func(*evs.Trace) bool {
 	}
 }
 
+// repeatOne returns the damage that repeats a random record of a kind.
+func repeatOne(kind evs.TraceKind) func(*rand.Rand, []evs.Trace) []evs.Trace {
+	return func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
+		i := pick(rnd, recs, func(i int) bool { return recs[i].Kind == kind })
+		if i < 0 {
+			return nil
+		}
+		return slices.Insert(recs, i+1, recs[i])
+	}
+}
+
 var damages = []damage{
 	{"drop a delivery at the quiet end", []string{"EVS-10", "EVS-9"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
 		isComparable := atQuietEnd(recs)
@@ -94,10 +105,7 @@ var damages = []damage{
 		}
 		return slices.Delete(recs, i, i+1)
 	}},
-	{"repeat a delivery", []string{"EVS-2"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
-		i := pick(rnd, recs, func(i int) bool { return recs[i].Kind == evs.TraceDeliver })
-		return slices.Insert(recs, i+1, recs[i])
-	}},
+	{"repeat a delivery", []string{"EVS-2"}, repeatOne(evs.TraceDeliver)},
 	{"swap two ordered deliveries", []string{"EVS-13", "EVS-11", "EVS-12"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
 		isComparable := atQuietEnd(recs)
 		ordered := func(t *evs.Trace) bool {
@@ -143,13 +151,7 @@ var damages = []damage{
 		recs[i].Members = m
 		return recs
 	}},
-	{"repeat a client's message", []string{"GRP-8"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
-		i := pick(rnd, recs, func(i int) bool { return recs[i].Kind == evs.TraceClientMsg })
-		if i < 0 {
-			return nil
-		}
-		return slices.Insert(recs, i+1, recs[i])
-	}},
+	{"repeat a client's message", []string{"GRP-8"}, repeatOne(evs.TraceClientMsg)},
 	{"swap a message and a view", []string{"GRP-4", "GRP-6", "GRP-8", "GRP-9", "GRP-10"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
 		// Both must be seen by another session too, which then contradicts.
 		seen := map[uint64]int{}
@@ -189,13 +191,7 @@ var damages = []damage{
 		recs[i].View = &v
 		return recs
 	}},
-	{"a second signal", []string{"GRP-7"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
-		i := pick(rnd, recs, func(i int) bool { return recs[i].Kind == evs.TraceSignal })
-		if i < 0 {
-			return nil
-		}
-		return slices.Insert(recs, i+1, recs[i])
-	}},
+	{"a second signal", []string{"GRP-7"}, repeatOne(evs.TraceSignal)},
 	{"a message after the self-leave", []string{"GRP-11"}, func(rnd *rand.Rand, recs []evs.Trace) []evs.Trace {
 		// The last message to the group before a self-leave moves after it.
 		j := -1

@@ -233,24 +233,15 @@ func (si *sessionIndex) message(digest uint64) int32 {
 
 // slot is the session's own small number for a group.
 func (ss *session) slot(g int32) int32 {
-	for i, h := range ss.groups {
-		if h == g {
-			return int32(i)
-		}
+	if i := ss.find(g); i >= 0 {
+		return i
 	}
 	ss.groups = append(ss.groups, g)
 	return int32(len(ss.groups) - 1)
 }
 
 // find is slot for readers: -1 if the session never met the group.
-func (ss *session) find(g int32) int32 {
-	for i, h := range ss.groups {
-		if h == g {
-			return int32(i)
-		}
-	}
-	return -1
-}
+func (ss *session) find(g int32) int32 { return int32(slices.Index(ss.groups, g)) }
 
 // link records for each view which sessions installed it, with their previous view and the end of their stay. It sorts
 // each session's messages by group. It also finds possible interim views: for some session, the next ordered event of

@@ -15,17 +15,14 @@ type vsIndex struct {
 	members []vsMember
 	stays   []vsStay
 	casts   map[uint64]int32 // multicast by digest: record
-	gots    map[uint64]int32 // some delivery by digest: record
 	resent  []int32          // multicasts that repeat the digest of another one
-	byName  map[string][]int32
-	loose   []int32 // deliveries, multicasts and answers of sessions that have no view of the group
+	loose   []int32          // deliveries, multicasts and answers of sessions that have no view of the group
 }
 
 // vsMember is one session in one group, over all its memberships there.
 type vsMember struct {
 	session evs.SessionID
 	group   string
-	stays   []int32
 	gone    bool // the session has disconnected
 }
 
@@ -59,7 +56,7 @@ func (x *index) vs() *vsIndex {
 }
 
 func newVSIndex(x *index) *vsIndex {
-	v := &vsIndex{casts: map[uint64]int32{}, gots: map[uint64]int32{}, byName: map[string][]int32{}}
+	v := &vsIndex{casts: map[uint64]int32{}}
 	type key struct {
 		session evs.SessionID
 		group   string
@@ -84,7 +81,6 @@ func newVSIndex(x *index) *vsIndex {
 			memberOf[k] = m
 			v.members = append(v.members, vsMember{session: t.Session, group: t.Group})
 			current = append(current, -1)
-			v.byName[t.Session.Name] = append(v.byName[t.Session.Name], m)
 		}
 		if t.Kind == evs.TraceVSMulticast {
 			if _, again := v.casts[t.Digest]; again {
@@ -103,7 +99,6 @@ func newVSIndex(x *index) *vsIndex {
 			if at >= 0 {
 				v.stays[at].next = n
 			}
-			v.members[m].stays = append(v.members[m].stays, n)
 			current[m] = n
 			continue
 		}
@@ -117,7 +112,6 @@ func newVSIndex(x *index) *vsIndex {
 		s.events = append(s.events, rec)
 		switch t.Kind {
 		case evs.TraceVSMessage:
-			v.gots[t.Digest] = rec
 			if _, again := s.got[t.Digest]; again {
 				s.twice = append(s.twice, rec)
 			}
