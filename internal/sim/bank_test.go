@@ -6,14 +6,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/node"
-	"evensong/internal/testing/testseed"
 )
 
 const (
@@ -136,15 +134,4 @@ func runBank(seed uint64) (done int, bad string) {
 }
 
 // TestBank moves money by transactions in whole clusters with faults.
-func TestBank(t *testing.T) {
-	var done atomic.Uint64
-	testseed.Each(t, 2, 10, func(seed uint64) string {
-		n, bad := runBank(seed)
-		done.Add(uint64(n))
-		return bad
-	})
-	t.Logf("%d transfers", done.Load())
-	if testseed.Several() && done.Load() < 100 {
-		t.Errorf("only %d transfers", done.Load())
-	}
-}
+func TestBank(t *testing.T) { eachCounting(t, 2, 10, 100, "transfers", runBank) }

@@ -54,9 +54,7 @@ func (w *World) planDamage(end time.Duration) {
 	r := w.disks
 	d := &damage{w: w, backups: map[*host][]backup{}}
 	w.damage, w.dataLog = d, 200+r.IntN(6000)
-	for _, h := range w.hosts[:3+r.IntN(len(w.hosts)-2)] {
-		w.voters = append(w.voters, h.name)
-	}
+	w.voters = namesOf(w.hosts[:3+r.IntN(len(w.hosts)-2)])
 	d.planLedger(end)
 	rounds := 1 + r.IntN(3)
 	for i := range rounds {
@@ -81,13 +79,6 @@ func (d *damage) round() {
 	w, r := d.w, d.w.disks
 	timeout := w.ring.TokenTimeout
 	some := func(most time.Duration) time.Duration { return time.Duration(r.Int64N(int64(most))) }
-	start := func(hosts []*host) {
-		for _, h := range hosts {
-			if h.node == nil {
-				h.start()
-			}
-		}
-	}
 	hosts := slices.Clone(w.hosts[:len(w.voters)])
 	r.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
 	minority := (len(hosts) - 1) / 2
@@ -110,9 +101,9 @@ func (d *damage) round() {
 		}
 		victim.crash()
 		d.harm(victim)
-		start(append(away, victim))
+		ensureRunning(append(away, victim)...)
 		w.after(2*timeout, func() { d.burst(victim, timeout) })
-		w.after(some(5*timeout), func() { start(witnesses) })
+		w.after(some(5*timeout), func() { ensureRunning(witnesses...) })
 	})
 }
 

@@ -75,8 +75,7 @@ func (d *damage) put(h *host) {
 	n := len(d.puts)
 	d.puts = append(d.puts, put{at: h, floor: d.token})
 	r := datajson.Request{Do: datajson.DoPut, Space: ledgerSpace, Map: ledgerMap, Key: keyOf(n), Value: []byte("1")}
-	h.node.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside + uint64(n), Body: r.Encode(), Most: 1000}, &h.fx)
-	h.perform()
+	h.sendJSON(node.Outside+uint64(n), &r)
 }
 
 // replied takes the answer to a put. DATA-7: its token is higher than those of all puts that had ended before it began.

@@ -148,9 +148,7 @@ func (w *World) planDisk(end time.Duration) {
 	d := &damage{w: w, count: 1} // so that the ledger is judged
 	w.damage = d
 	w.dataLog = 2000 + r.IntN(60000)
-	for _, h := range w.hosts[:3+r.IntN(len(w.hosts)-2)] {
-		w.voters = append(w.voters, h.name)
-	}
+	w.voters = namesOf(w.hosts[:3+r.IntN(len(w.hosts)-2)])
 	for _, h := range w.hosts {
 		h.data.anonymous = r.IntN(8) == 0
 		if r.IntN(4) > 0 {
@@ -190,9 +188,7 @@ func (w *World) planBallast(end time.Duration) {
 			if h.node == nil || h.paused {
 				return
 			}
-			call := &dataserver.JSONRequest{From: ballastSender + i, Body: request.Encode(), Most: 1000}
-			h.node.HandleJSONRequest(h.clock(), call, &h.fx)
-			h.perform()
+			h.sendJSON(ballastSender+i, &request)
 		})
 	}
 }

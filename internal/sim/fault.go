@@ -342,17 +342,10 @@ func (w *World) reconfigure(on *host) {
 	}
 	timeout := w.ring.TokenTimeout
 	spread := []time.Duration{time.Millisecond, timeout, 4 * timeout}[r.IntN(3)]
-	current := func(h *host) file {
-		f := h.file
-		if !f.edited {
-			f = file{edited: true, ring: w.ring, listed: f.listed}
-		}
-		return f
-	}
 	switch r.IntN(4) {
 	case 0: // windows, different at each daemon
 		change(0, spread, func(h *host) file {
-			f := current(h)
+			f := h.editableFile()
 			f.ring.PersonalWindow = 1 + r.IntN(60)
 			f.ring.GlobalWindow = f.ring.PersonalWindow + r.IntN(200)
 			f.ring.AcceleratedWindow = r.IntN(f.ring.PersonalWindow + 1)
@@ -362,28 +355,23 @@ func (w *World) reconfigure(on *host) {
 	case 1: // timers: in the end equal at all, and the windows as in the beginning
 		t := timeout/4 + delay(4*timeout)
 		change(0, spread, func(h *host) file {
-			f := current(h)
+			f := h.editableFile()
 			f.ring = w.ring
 			d := ringDefaults(t)
 			f.ring = f.ring.WithTimers(d)
 			return f
 		})
 	default: // a daemon leaves, and returns
-		var rest []string
-		for _, h := range w.hosts {
-			if h != on {
-				rest = append(rest, h.name)
-			}
-		}
+		rest := namesOf(without(w.hosts, on))
 		change(0, spread, func(h *host) file {
-			f := current(h)
+			f := h.editableFile()
 			if h != on {
 				f.listed = rest
 			}
 			return f
 		})
 		change(spread+delay(6*timeout), spread, func(h *host) file {
-			f := current(h)
+			f := h.editableFile()
 			f.listed = nil
 			return f
 		})

@@ -187,6 +187,15 @@ func (h *host) start() {
 	h.perform()
 }
 
+// ensureRunning starts the daemons of those hosts that have none.
+func ensureRunning(hosts ...*host) {
+	for _, h := range hosts {
+		if h.node == nil {
+			h.start()
+		}
+	}
+}
+
 // config returns the daemon's configuration, for its start and for a reload.
 func (h *host) config() node.Config {
 	w := h.w
@@ -235,6 +244,14 @@ func (h *host) config() node.Config {
 		h.adjust(&cfg)
 	}
 	return cfg
+}
+
+// editableFile returns the daemon's file with its settings of the ring, for a call of edit.
+func (h *host) editableFile() file {
+	if h.file.edited {
+		return h.file
+	}
+	return file{edited: true, ring: h.w.ring, listed: h.file.listed}
 }
 
 // edit changes the daemon's file. A running daemon reads it as its next input, because a trap may call edit in the

@@ -110,20 +110,18 @@ func (r *lifecycleRun) play() {
 	}
 	r.keepWriting()
 	episodes := []func(){r.replace, r.wipe, r.meetNeighbor, r.clone, r.restartInTurn, r.restartWithoutFirst}
-	for len(r.members) < lifecycleMembers && r.isHealthy() {
+	for len(r.members) < lifecycleMembers && w.isHealthy() {
 		r.grow()
-		if len(r.members) >= 3 && r.isHealthy() {
+		if len(r.members) >= 3 && w.isHealthy() {
 			episodes[r.rnd.IntN(len(episodes))]()
 		}
 	}
 	r.members = nil // ends the puts
-	if r.isHealthy() {
+	if w.isHealthy() {
 		w.runUntil(w.now + 2*time.Second)
 		w.landMessages()
 	}
 }
-
-func (r *lifecycleRun) isHealthy() bool { return r.w.failure == nil && len(r.w.live) == 0 }
 
 func (r *lifecycleRun) pass(low, high time.Duration) { r.w.runUntil(r.w.now + r.between(low, high)) }
 
@@ -227,15 +225,6 @@ func (h *host) setPeers() {
 	h.perform()
 }
 
-// split separates some hosts from all others.
-func (r *lifecycleRun) split(side ...*host) {
-	part := make([]int, len(r.w.hosts))
-	for _, h := range side {
-		part[h.i] = 1
-	}
-	r.w.net.partition(r.w.now, part)
-}
-
 // command repeats an operator's command at a daemon until it has had its effect.
 func (r *lifecycleRun) command(rule, what string, h *host, send func(present) error, done func() bool) bool {
 	return r.await(rule, what+" fails at "+h.name, healTime, func() bool {
@@ -263,7 +252,7 @@ func (r *lifecycleRun) grow() {
 	old := slices.Clone(r.members)
 	added := r.addMember()
 	if r.rnd.IntN(2) == 0 {
-		r.split(added)
+		r.cutOff(added)
 	}
 	r.start(added)
 	r.pass(0, aloneTime)

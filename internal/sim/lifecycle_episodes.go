@@ -20,7 +20,7 @@ func (r *lifecycleRun) replace() {
 	w := r.w
 	old := r.anyOf(r.members)
 	others := without(r.members, old)
-	r.split(old)
+	r.cutOff(old)
 	r.pass(time.Second, 2*time.Second)
 	successor := r.install(r.freeHost(), old.name)
 	r.takePlace(old, successor)
@@ -29,7 +29,7 @@ func (r *lifecycleRun) replace() {
 	if !r.agree("DATA-25") {
 		return
 	}
-	r.split(append(others[:len(r.members)/2], old)...)
+	r.cutOff(append(others[:len(r.members)/2], old)...)
 	r.pass(2*time.Second, 4*time.Second)
 	if r.rnd.IntN(2) == 0 {
 		w.net.heal(w.now)
@@ -50,7 +50,7 @@ func (r *lifecycleRun) wipe() {
 	h := r.anyOf(r.members)
 	h.crash()
 	r.install(h, h.name)
-	r.split(h)
+	r.cutOff(h)
 	if r.join || r.rnd.IntN(3) == 0 {
 		r.start(h)
 		r.pass(0, aloneTime)
@@ -95,7 +95,7 @@ func (r *lifecycleRun) continuesBeside(single, other *host) bool {
 func (r *lifecycleRun) staysAside(h *host, own []string) bool {
 	w := r.w
 	r.pass(500*time.Millisecond, time.Second) // its disk records that the data is set aside
-	r.split(h)
+	r.cutOff(h)
 	if r.onDisk && r.rnd.IntN(2) == 0 {
 		if !r.stop(h) {
 			return false
@@ -114,7 +114,7 @@ func (r *lifecycleRun) staysAside(h *host, own []string) bool {
 		w.complain("DATA-26", "%s has given up its data without a command", h.name)
 	}
 	w.net.heal(w.now)
-	return r.isHealthy()
+	return w.isHealthy()
 }
 
 // meetNeighbor moves a member, and gives its address to a member of another cluster with the same key. That cluster is
@@ -172,11 +172,7 @@ func (r *lifecycleRun) startNeighbors(group []*host, starting ...*host) {
 		h.member.peers = slices.Clone(group)
 		h.setPeers()
 	}
-	for _, h := range starting {
-		if h.node == nil {
-			h.start()
-		}
-	}
+	ensureRunning(starting...)
 }
 
 // move ends a member, and installs it with its state directory on another host.
@@ -198,7 +194,7 @@ func (r *lifecycleRun) clone() {
 	copied.member.voters = original.member.voters
 	isCutOff := r.rnd.IntN(2) == 0
 	if isCutOff {
-		r.split(copied)
+		r.cutOff(copied)
 		copied.member.peers = original.member.peers
 	}
 	copied.start()
@@ -206,14 +202,14 @@ func (r *lifecycleRun) clone() {
 	w.net.heal(w.now)
 	copied.member.peers = slices.Clone(r.members)
 	copied.setPeers()
-	for end := w.now + 3*time.Second; w.now < end && r.isHealthy(); {
+	for end := w.now + 3*time.Second; w.now < end && w.isHealthy(); {
 		w.runUntil(w.now + 10*time.Millisecond)
 		if slices.ContainsFunc(witness.conf, func(p evs.ProcID) bool { return p == copied.me }) {
 			w.complain("NAMES", "a clone of %s has displaced the working member", original.name)
 		}
 	}
 	r.remove(copied)
-	if r.isHealthy() && r.agree("DATA-25") {
+	if w.isHealthy() && r.agree("DATA-25") {
 		w.stats.Steps[cloned]++
 	}
 }

@@ -48,26 +48,11 @@ func (w *World) playEarly(r *rand.Rand, end time.Duration, early *atomic.Int64) 
 			}
 		}
 	}
-	for range 60 {
-		h := w.hosts[r.IntN(len(w.hosts))]
-		w.at(anyTime(), func() { h.hangs = time.Duration(r.Int64N(int64(80 * time.Millisecond))) })
-	}
-	w.endFaults(end)
-	for _, u := range users {
-		w.after(0, func() { u.do(u.Read) })
-	}
-	w.runUntil(w.now + 4*w.ring.TokenTimeout)
+	bad = w.finishReaders(&h, users, r, end)
 	for _, u := range users {
 		early.Add(int64(u.Early))
 	}
-	if w.failure != nil {
-		return w.failure.String()
-	}
-	err := h.Check()
-	if err != nil {
-		return err.Error()
-	}
-	return ""
+	return bad
 }
 
 // TestLinearEarly checks histories whose reads end before their final answers. Only the profile delay can have released

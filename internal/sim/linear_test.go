@@ -100,19 +100,14 @@ func newDataWorld(seed uint64, r *rand.Rand, length time.Duration) (w *World, en
 
 // newDataWorldOf is newDataWorld with a given profile.
 func newDataWorldOf(profile string, seed uint64, r *rand.Rand, length time.Duration) (w *World, end time.Duration) {
-	p, err := profileByName(profile)
-	if err != nil {
-		panic(err)
-	}
+	p := mustProfile(profile)
 	p.clients, p.messages = [2]int{2, 4}, [2]int{10, 20}
 	p.length = cmp.Or(length, p.length)
 	w = newWorld(seed)
 	w.rollCall = rollCalls[seed%3]
 	end = w.build(&p)
-	w.voters, w.forgetful = nil, true
-	for _, h := range w.hosts[:1+r.IntN(min(len(w.hosts), 5))] {
-		w.voters = append(w.voters, h.name)
-	}
+	w.forgetful = true
+	w.drawVoters(r)
 	w.dataLog = 1 + r.IntN(2000)
 	return w, end
 }
@@ -120,12 +115,8 @@ func newDataWorldOf(profile string, seed uint64, r *rand.Rand, length time.Durat
 // endFaults waits for the end of the faults, and then until the daemons are together.
 func (w *World) endFaults(end time.Duration) {
 	w.runUntil(end)
-	if w.failure == nil {
-		w.guard(w.dismiss)
-	}
-	if w.failure == nil {
-		w.guard(w.settle)
-	}
+	w.runPhase(true, w.dismiss)
+	w.runPhase(true, w.settle)
 }
 
 // readOnly lets programs register and read, and refuses their operations.
@@ -284,15 +275,7 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 			}
 		}
 	}
-	for range 60 {
-		h := w.hosts[r.IntN(len(w.hosts))]
-		w.at(time.Duration(r.Int64N(int64(end))), func() { h.hangs = time.Duration(r.Int64N(int64(80 * time.Millisecond))) })
-	}
-	w.endFaults(end)
-	for _, u := range users { // all faults are over
-		w.after(0, func() { u.do(u.Read) })
-	}
-	w.runUntil(w.now + 4*w.ring.TokenTimeout)
+	bad = w.finishReaders(&h, users, r, end)
 	counts.ended.Add(int64(h.Ended()))
 	counts.replaced.Add(int64(h.Replaced))
 	for _, u := range users {
@@ -301,6 +284,22 @@ func (w *World) playLinear(r *rand.Rand, end time.Duration, counts *linearCounts
 		counts.joined.Add(int64(u.Joined))
 		counts.refused.Add(int64(u.Refused))
 	}
+	return bad
+}
+
+// finishReaders lets daemons hang now and then, and runs the schedule. The programs then read everything, and it checks
+// their history.
+func (w *World) finishReaders(h *testlinear.History, users []*reader, r *rand.Rand, end time.Duration) (bad string) {
+	below := func(most time.Duration) time.Duration { return time.Duration(r.Int64N(int64(most))) }
+	for range 60 {
+		host := w.hosts[r.IntN(len(w.hosts))]
+		w.at(below(end), func() { host.hangs = below(80 * time.Millisecond) })
+	}
+	w.endFaults(end)
+	for _, u := range users { // all faults are over
+		w.after(0, func() { u.do(u.Read) })
+	}
+	w.runUntil(w.now + 4*w.ring.TokenTimeout)
 	if w.failure != nil {
 		return w.failure.String()
 	}
@@ -328,10 +327,7 @@ func TestRaise(t *testing.T) {
 	var mu sync.Mutex
 	steps := map[string]int{}
 	testseed.Each(t, testlong.Size[uint64](t, 2, 5), 100, func(seed uint64) string {
-		p, err := profileByName("raise")
-		if err != nil {
-			return err.Error()
-		}
+		p := mustProfile("raise")
 		w := newWorld(seed)
 		bad := w.playLinear(rand.New(rand.NewPCG(seed, 0x4a15)), w.build(&p), &n)
 		w.landMessages()
@@ -367,11 +363,7 @@ func (w *World) cutLongLeases(r *rand.Rand, end time.Duration, cuts *atomic.Int6
 			calmUntil = w.now + 5*time.Second
 			w.demandWait(h)
 			h.crash()
-			w.after(data.MaxReadLease/2, func() {
-				if h.node == nil {
-					h.start()
-				}
-			})
+			w.after(data.MaxReadLease/2, func() { ensureRunning(h) })
 		})
 	}
 }

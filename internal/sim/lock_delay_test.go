@@ -48,10 +48,8 @@ func newContest(seed uint64, counts *contestCounts) *contest {
 		h := w.addHost("d"+strconv.Itoa(i), true)
 		h.data.durable = true
 		h.rate = r.Int64N(101)
-		if i < 3 {
-			w.voters = append(w.voters, h.name)
-		}
 	}
+	w.voters = namesOf(w.hosts[:3])
 	return c
 }
 
@@ -217,6 +215,18 @@ func (c *contest) play(episode func()) {
 	}
 }
 
+// run plays an episode, and returns the first violation.
+func (c *contest) run(episode func()) (bad string) {
+	c.w.guard(func() { c.play(episode) })
+	switch {
+	case c.w.failure != nil:
+		return c.w.failure.String()
+	case len(c.w.live) > 0:
+		return c.w.live[0].String()
+	}
+	return ""
+}
+
 // TestLockDelays demands one holder while the lease follows the network's delay.
 func TestLockDelays(t *testing.T) {
 	var n contestCounts
@@ -224,14 +234,7 @@ func TestLockDelays(t *testing.T) {
 	testseed.Each(t, few, 200, func(seed uint64) string {
 		c := newContest(seed, &n)
 		episodes := [...]func(){c.loseHolder, c.loseHolder, c.loseHolder, c.recoverBesideAbsent, c.bootstrapAgain}
-		c.w.guard(func() { c.play(episodes[seed%uint64(len(episodes))]) })
-		switch {
-		case c.w.failure != nil:
-			return c.w.failure.String()
-		case len(c.w.live) > 0:
-			return c.w.live[0].String()
-		}
-		return ""
+		return c.run(episodes[seed%uint64(len(episodes))])
 	})
 	t.Logf("%d holders were stranded, %d with more than %v of their lease, %d at a released daemon",
 		n.stranded.Load(), n.long.Load(), update.MinLease, n.released.Load())
@@ -279,14 +282,7 @@ func TestLockWaitAfterGroups(t *testing.T) {
 	var n contestCounts
 	testseed.Each(t, 6, 150, func(seed uint64) string {
 		c := newContest(seed, &n)
-		c.w.guard(func() { c.play(func() { c.replaceDataOfSites(seed) }) })
-		if c.w.failure != nil {
-			return c.w.failure.String()
-		}
-		if len(c.w.live) > 0 {
-			return c.w.live[0].String()
-		}
-		return ""
+		return c.run(func() { c.replaceDataOfSites(seed) })
 	})
 	if testseed.Several() && n.long.Load() == 0 {
 		t.Error("no holder had a long lease")

@@ -60,9 +60,7 @@ type pendingRaise struct {
 // keepOld plans the profile. Each update brings a raise along, so half of the schedules have none.
 func (w *World) keepOld(end time.Duration) {
 	r := w.updates
-	for _, h := range w.hosts[:3] {
-		w.voters = append(w.voters, h.name)
-	}
+	w.voters = namesOf(w.hosts[:3])
 	w.dataLog = 1 + r.IntN(1000)
 	for range 40 * r.IntN(2) {
 		w.at(time.Duration(r.Int64N(int64(end*3/4))), func() { w.hosts[r.IntN(len(w.hosts))].update() })

@@ -25,10 +25,7 @@ var memorySizes = []memorySize{
 // followMemory gives all daemons much memory, and then restarts some with another size.
 func (r *recoveryRun) followMemory() {
 	w := r.w
-	var names []string
-	for _, h := range w.hosts {
-		names = append(names, h.name)
-	}
+	names := namesOf(w.hosts)
 	for _, h := range w.hosts {
 		h.file.listed = names
 		h.size = memorySizes[len(memorySizes)-1]

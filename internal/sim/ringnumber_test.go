@@ -12,10 +12,7 @@ import (
 // TestLostRingNumbers runs the crashes and puts of the profile "damage". In place of its damage, daemons lose their
 // ring numbers twice. No put may be lost, and the cluster must need no operator.
 func TestLostRingNumbers(t *testing.T) {
-	p, err := profileByName("damage")
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := mustProfile("damage")
 	for seed := range testseed.Of(t, 3, 100) {
 		w := newWorld(seed)
 		play := w.plan(&p)

@@ -114,50 +114,34 @@ func (w *World) plan(p *Profile) (play func()) {
 func (w *World) play(p *Profile, end time.Duration) {
 	w.runUntil(end)
 	w.guard(w.dismiss)
-	if w.failure == nil && p.charges() {
-		w.guard(func() { w.checkOverload(p) })
-	}
-	if w.failure == nil && w.chance(p.asym) {
-		w.guard(w.asymmetric)
-	}
-	if w.failure == nil && w.chance(0.3) {
-		w.guard(w.rest)
-	}
-	if w.failure == nil && w.chance(0.05) {
-		w.guard(w.deafen)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.recovery {
-		w.guard(w.recovery.play)
-	}
-	if w.failure == nil {
-		w.guard(w.settle)
-	}
-	if w.failure == nil && w.damage != nil {
-		w.guard(w.damage.judgeLosses)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.store {
-		w.guard(w.store.finish)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.disk {
-		w.guard(w.judgeDisks)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.group {
-		w.guard(w.finds)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.segments {
-		w.guard(w.findsRepeaters)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.limits > 0 && (p.limits == 1 || w.limits.IntN(10) == 0) {
-		w.guard(w.narrow)
-	}
-	if w.failure == nil && len(w.live) == 0 && p.strangers == 1 {
-		w.guard(w.names)
-	}
-	if w.failure == nil && len(w.live) == 0 {
+	w.runPhase(p.charges(), func() { w.checkOverload(p) })
+	w.runPhase(w.chance(p.asym), w.asymmetric)
+	w.runPhase(w.chance(0.3), w.rest)
+	w.runPhase(w.chance(0.05), w.deafen)
+	w.runPhase(w.isHealthy() && p.recovery, w.recovery.play)
+	w.runPhase(true, w.settle)
+	w.runPhase(w.damage != nil, w.damage.judgeLosses)
+	w.runPhase(w.isHealthy() && p.store, w.store.finish)
+	w.runPhase(w.isHealthy() && p.disk, w.judgeDisks)
+	w.runPhase(w.isHealthy() && p.group, w.finds)
+	w.runPhase(w.isHealthy() && p.segments, w.findsRepeaters)
+	w.runPhase(w.isHealthy() && p.limits > 0 && (p.limits == 1 || w.limits.IntN(10) == 0), w.narrow)
+	w.runPhase(w.isHealthy() && p.strangers == 1, w.names)
+	if w.isHealthy() {
 		w.runUntil(max(w.now, p.least))
 		w.landMessages()
 	}
 }
+
+// runPhase runs a phase of a schedule if it applies, unless a failure has stopped the run.
+func (w *World) runPhase(applies bool, phase func()) {
+	if applies && w.failure == nil {
+		w.guard(phase)
+	}
+}
+
+// isHealthy reports whether the run has violated no rule so far.
+func (w *World) isHealthy() bool { return w.failure == nil && len(w.live) == 0 }
 
 // landMessages runs until the last message has had time to arrive. Daemons send of their own accord, for example after
 // a snapshot, and the checker expects each message at all members.
@@ -185,7 +169,7 @@ func (w *World) lastSend() time.Duration {
 // judge checks the history.
 func (w *World) judge() *Result {
 	h := check.History{
-		Records: w.history, Quiescent: w.failure == nil && len(w.live) == 0, Volatile: map[string]bool{},
+		Records: w.history, Quiescent: w.isHealthy(), Volatile: map[string]bool{},
 		TokenTimeout: int64(w.ring.TokenTimeout), MaxPrivateName: frame.MaxPrivateName, MaxGroupName: frame.MaxGroupName,
 	}
 	h.Volatile[olderName] = true

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
 	"evensong/internal/sim/check"
 )
@@ -88,14 +87,8 @@ func RunScript(text string, log io.Writer) (*Result, error) {
 		s.show()
 	}
 	r := s.result()
-	var got []string
-	for _, v := range r.Violations {
-		if !slices.Contains(got, v.Rule) {
-			got = append(got, v.Rule)
-		}
-	}
 	for _, want := range s.expected {
-		if !slices.Contains(got, want) {
+		if !slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Rule == want }) {
 			return r, fmt.Errorf("no violation of %s", want)
 		}
 	}
@@ -137,32 +130,22 @@ func (s *script) guard(f []string) (err error) {
 	return err
 }
 
-// packetKind returns the kind of packet with a name.
-func packetKind(name string) (packet.Kind, error) {
-	for k := packet.KindData; k <= packet.KindOffer; k++ {
-		if k.String() == name {
-			return k, nil
-		}
-	}
-	return 0, fmt.Errorf("no kind of packet is called %q", name)
-}
-
-func serviceByName(name string) (evs.Service, error) {
-	for v := evs.Unreliable; v <= evs.Safe; v++ {
+// byName returns the value from first to last that has a name. what is their kind, for the error.
+func byName[T interface {
+	~uint8
+	fmt.Stringer
+}](name, what string, first, last T) (T, error) {
+	for v := first; v <= last; v++ {
 		if v.String() == name {
 			return v, nil
 		}
 	}
-	return 0, fmt.Errorf("no service is called %q", name)
+	return 0, fmt.Errorf("no %s is called %q", what, name)
 }
 
-func stateByName(name string) (membership.State, error) {
-	for st := membership.StateStarting; st <= membership.StateLeft; st++ {
-		if st.String() == name {
-			return st, nil
-		}
-	}
-	return 0, fmt.Errorf("no state is called %q", name)
+// packetKind returns the kind of packet with a name.
+func packetKind(name string) (packet.Kind, error) {
+	return byName(name, "kind of packet", packet.KindData, packet.KindOffer)
 }
 
 func (s *script) host(name string) (*host, error) {

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
 	"evensong/internal/proto/packet"
 )
 
@@ -24,11 +26,7 @@ func (s *script) do(f []string) error {
 	case "clients":
 		return s.addClients(f)
 	case "start":
-		return s.each(f[1:], func(h *host) {
-			if h.node == nil {
-				h.start()
-			}
-		})
+		return s.each(f[1:], func(h *host) { ensureRunning(h) })
 	case "crash":
 		return s.each(f[1:], (*host).crash)
 	case "restart":
@@ -277,10 +275,7 @@ func (s *script) edit(f []string) error {
 	}
 	var errs []error
 	err := s.each(f[:n], func(h *host) {
-		to := h.file
-		if !to.edited {
-			to = file{edited: true, ring: s.w.ring, listed: to.listed}
-		}
+		to := h.editableFile()
 		for _, x := range f[n:] {
 			key, value, _ := strings.Cut(x, "=")
 			var err error
@@ -394,7 +389,7 @@ func (s *script) trap(f []string) error {
 	for i := 2; i < len(f)-1; i += 2 {
 		switch f[i] {
 		case "in":
-			if t.state, err = stateByName(f[i+1]); err != nil {
+			if t.state, err = byName(f[i+1], "state", membership.StateStarting, membership.StateLeft); err != nil {
 				return err
 			}
 		case "skip":
@@ -468,7 +463,7 @@ func (s *script) clientCommand(f []string) error {
 		if len(f) < 4 {
 			return fmt.Errorf("want send CLIENT GROUP SERVICE [N [BYTES]]")
 		}
-		service, err := serviceByName(f[3])
+		service, err := byName(f[3], "service", evs.Unreliable, evs.Safe)
 		if err != nil {
 			return err
 		}

@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"evensong/internal/testing/testlong"
@@ -34,6 +35,30 @@ func failed(t *testing.T, r *Result) {
 	var b bytes.Buffer
 	if err := WriteHistory(&b, r.History); err == nil && os.WriteFile(name, b.Bytes(), 0o644) == nil {
 		t.Logf("history: %s (go test -artifacts keeps it)", name)
+	}
+}
+
+// mustProfile returns a profile that exists.
+func mustProfile(name string) Profile {
+	p, err := profileByName(name)
+	if err != nil {
+		panic(err)
+	}
+	return p
+}
+
+// eachCounting runs schedules that count something. Several schedules must reach the least sum together.
+func eachCounting(t *testing.T, few, all uint64, least int64, what string, run func(uint64) (count int, bad string)) {
+	t.Helper()
+	var sum atomic.Int64
+	testseed.Each(t, few, all, func(seed uint64) string {
+		count, bad := run(seed)
+		sum.Add(int64(count))
+		return bad
+	})
+	t.Logf("%d %s", sum.Load(), what)
+	if testseed.Several() && sum.Load() < least {
+		t.Errorf("only %d %s", sum.Load(), what)
 	}
 }
 

@@ -87,11 +87,8 @@ func (w *World) planStore(end time.Duration) {
 	w.store, w.committed = x, x.commit
 	w.dataLog = 1 + r.IntN(4000)
 	w.net.losesDirect = w.dataLog%4 == 0
-	voters := 1 + r.IntN(min(len(w.hosts), 5))
-	for i, h := range w.hosts {
-		if i < voters {
-			w.voters = append(w.voters, h.name)
-		}
+	w.drawVoters(r)
+	for _, h := range w.hosts {
 		h.rate = r.Int64N(101)
 		x.fastest = max(x.fastest, h.rate)
 	}

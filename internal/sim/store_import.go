@@ -55,10 +55,7 @@ func (x *storeRun) newFile() []data.ExactStep {
 func (p *storePort) importStep(step *data.ExactStep) {
 	h := p.h
 	r := datajson.Request{Do: datajson.DoImport, Space: update.StoreSpace, Exact: step.Append(nil)}
-	h.soon(0, func() {
-		h.node.HandleJSONRequest(h.clock(), &dataserver.JSONRequest{From: node.Outside, Body: r.Encode(), Most: 1000}, &h.fx)
-		h.perform()
-	})
+	h.soon(0, func() { h.sendJSON(node.Outside, &r) })
 }
 
 // commitImport gives an update to the checker if it is an import that has taken effect, and reports whether it is.

@@ -4,13 +4,11 @@ package sim
 
 import (
 	"math/rand/v2"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/replica"
-	"evensong/internal/testing/testseed"
 )
 
 // runExpiryWithFaults runs one schedule with the faults of a profile. It returns how many entries have ended.
@@ -35,21 +33,10 @@ func runExpiryWithFaults(seed uint64) (ended int, bad string) {
 	return x.result()
 }
 
-func eachExpiry(t *testing.T, few, all uint64, run func(seed uint64) (ended int, bad string)) {
-	var ended atomic.Uint64
-	testseed.Each(t, few, all, func(seed uint64) string {
-		n, bad := run(seed)
-		ended.Add(uint64(n))
-		return bad
-	})
-	t.Logf("%d entries and leases have ended", ended.Load())
-	if testseed.Several() && ended.Load() < 20 {
-		t.Error("too few")
-	}
-}
-
 // TestExpiry lets entries end in whole clusters with faults.
-func TestExpiry(t *testing.T) { eachExpiry(t, 4, 10, runExpiryWithFaults) }
+func TestExpiry(t *testing.T) { eachCounting(t, 4, 10, 20, "ended entries", runExpiryWithFaults) }
 
 // TestExpiryTimes lets entries and leases end with slow commits, outages and changes of the ticks' sender.
-func TestExpiryTimes(t *testing.T) { eachExpiry(t, 10, 300, RunExpiry) }
+func TestExpiryTimes(t *testing.T) {
+	eachCounting(t, 10, 300, 20, "ended entries and leases", RunExpiry)
+}

@@ -13,10 +13,7 @@ import (
 // TestWideIsSteady: with the timers of a wide-area network, a ring forms over long and slightly lossy links, and does
 // not break without a fault.
 func TestWideIsSteady(t *testing.T) {
-	p, err := profileByName("wide")
-	if err != nil {
-		t.Fatal(err)
-	}
+	p := mustProfile("wide")
 	p.weights = [faultEnd]int{faultClientGone: 1}
 	p.kinds = 1
 	for seed := range testseed.Of(t, 2, 5) {
