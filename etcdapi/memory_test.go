@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/server/setup"
 	"evensong/internal/sim/network"
+	"evensong/internal/testing/testport"
 )
 
 // A goroutine that waits for a socket stops virtual time, so a virtual rig has its connections in memory. net.Pipe has
@@ -26,18 +27,13 @@ const memoryBuffer = 256 << 10
 var memoryListeners atomic.Uint32
 
 // A memoryListener is a net.Listener without a socket.
-type memoryListener struct {
-	addr     *net.TCPAddr
-	accepted chan net.Conn
-	closed   chan struct{}
-	once     sync.Once
-}
+type memoryListener struct{ *testport.Listener }
 
 // newMemoryListener returns a listener with a port of its own, because tests find a server by its URL. The system gives
 // no real listener a port below 1024 unless it asks for one.
 func newMemoryListener() *memoryListener {
 	addr := &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1 + int(memoryListeners.Add(1)%1023)}
-	return &memoryListener{addr: addr, accepted: make(chan net.Conn), closed: make(chan struct{})}
+	return &memoryListener{testport.InMemory(addr)}
 }
 
 // attach makes the listener the port of a daemon.
@@ -45,36 +41,13 @@ func (l *memoryListener) attach(c *setup.Config) {
 	c.ListenEtcd = func(string, string) (net.Listener, error) { return l, nil }
 }
 
-func (l *memoryListener) Addr() net.Addr { return l.addr }
-
-func (l *memoryListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.accepted:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *memoryListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
-}
-
 // dial connects to the listener, whatever the address is.
 func (l *memoryListener) dial(ctx context.Context, _, _ string) (net.Conn, error) {
-	near, far := &memoryConn{addr: l.addr}, &memoryConn{addr: l.addr}
+	near, far := &memoryConn{addr: l.Addr()}, &memoryConn{addr: l.Addr()}
 	near.peer, far.peer = far, near
 	near.Changed.L = new(sync.Mutex)
 	far.Changed.L = near.Changed.L
-	select {
-	case l.accepted <- far:
-		return near, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
+	return l.Offer(ctx, near, far)
 }
 
 // A memoryConn is one end of a connection in memory. Both ends have the address of the listener, and one lock.

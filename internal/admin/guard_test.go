@@ -8,7 +8,6 @@ import (
 	"context"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -70,12 +69,12 @@ func newProgram(t *testing.T, layer string, isHTTP2 bool) *program {
 	var protocols http.Protocols
 	protocols.SetHTTP1(!isHTTP2)
 	protocols.SetUnencryptedHTTP2(isHTTP2)
-	l := &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+	l := unixInMemory()
 	server := &http.Server{Handler: http.StripPrefix("/ops", p.middleware(h)), Protocols: &protocols}
 	go func() { _ = server.Serve(l) }()
 	p.client.Transport = &http.Transport{
 		Protocols: &protocols, HTTP2: &http.HTTP2Config{MaxReceiveBufferPerStream: blockBytes},
-		DialContext: func(context.Context, string, string) (net.Conn, error) { return l.dial(), nil },
+		DialContext: l.Dial,
 	}
 	t.Cleanup(func() {
 		p.check(server.Close())

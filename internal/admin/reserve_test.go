@@ -18,6 +18,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/server/budget"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -54,7 +55,7 @@ func testPausedClients(t *testing.T, request string, reserves bool) {
 	defer s.Close()
 	var paused []net.Conn
 	for range maxConns {
-		c := l.dial()
+		c := l.Connect()
 		paused = append(paused, c)
 		fmt.Fprint(c, request)
 	}
@@ -83,7 +84,7 @@ func TestLargestValueIsReserved(t *testing.T) {
 		daemon := &fake{data: datajson.Answer{Outcome: datajson.Done, Bytes: make([]byte, data.MaxLargeValue)}}
 		s, l := serveOnPipes(t, Config{Budget: b}, daemon)
 		defer s.Close()
-		c := l.dial()
+		c := l.Connect()
 		defer c.Close()
 		fmt.Fprint(c, "GET /v1/kv/etcd/keys/k HTTP/1.0\r\nHost: evensong\r\n"+
 			"Authorization: Bearer "+testToken+"\r\n\r\n")
@@ -97,9 +98,9 @@ func TestLargestValueIsReserved(t *testing.T) {
 }
 
 // serveOnPipes starts a server in virtual time. A pipe has no user, so testToken has all rights.
-func serveOnPipes(t *testing.T, cfg Config, daemon Daemon) (*Server, *pipeListener) {
+func serveOnPipes(t *testing.T, cfg Config, daemon Daemon) (*Server, *testport.Listener) {
 	cfg.Tokens = tokensOf(t, "alice "+testToken+" operate read=* change=*\n")
-	s, l := NewServer(cfg, daemon), &pipeListener{accepted: make(chan net.Conn), closed: make(chan struct{})}
+	s, l := NewServer(cfg, daemon), unixInMemory()
 	if err := s.Serve(l); err != nil {
 		t.Fatal(err)
 	}
@@ -107,14 +108,13 @@ func serveOnPipes(t *testing.T, cfg Config, daemon Daemon) (*Server, *pipeListen
 }
 
 // postAddition changes data on a connection of its own.
-func postAddition(ctx context.Context, l *pipeListener) error {
+func postAddition(ctx context.Context, l *testport.Listener) error {
 	r, err := http.NewRequestWithContext(ctx, "POST", "http://evensong/v1/kv/main", strings.NewReader(addition))
 	if err != nil {
 		return err
 	}
 	r.Header.Set("Authorization", "Bearer "+testToken)
-	dial := func(context.Context, string, string) (net.Conn, error) { return l.dial(), nil }
-	client := http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}
+	client := http.Client{Transport: &http.Transport{DialContext: l.Dial, DisableKeepAlives: true}}
 	a, err := client.Do(r)
 	if err != nil {
 		return err
@@ -126,33 +126,10 @@ func postAddition(ctx context.Context, l *pipeListener) error {
 	return nil
 }
 
-// A pipeListener stands for the Unix socket. A goroutine that waits for a real socket would stop virtual time.
-type pipeListener struct {
-	accepted chan net.Conn
-	closed   chan struct{}
+// unixInMemory stands for the Unix socket.
+func unixInMemory() *testport.Listener {
+	return testport.InMemory(&net.UnixAddr{Net: "unix", Name: "pipe"})
 }
-
-func (l *pipeListener) dial() net.Conn {
-	near, far := net.Pipe()
-	l.accepted <- far
-	return near
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.accepted:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (l *pipeListener) Close() error {
-	close(l.closed)
-	return nil
-}
-
-func (*pipeListener) Addr() net.Addr { return &net.UnixAddr{Net: "unix", Name: "pipe"} }
 
 // waitsForClients reports whether all connections have requests, and some of these wait for their clients.
 func (l *limiter) waitsForClients() (some bool) {
@@ -184,7 +161,7 @@ func TestLargeWriteGetsItsTravelTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, l := serveOnPipes(t, Config{Budget: budget.New(512 << 20)}, &slowWrites{})
 		defer s.Close()
-		c := l.dial()
+		c := l.Connect()
 		defer c.Close()
 		fmt.Fprintf(c, "PUT /v1/kv/main/m/k?raw=true HTTP/1.0\r\nHost: evensong\r\nAuthorization: Bearer %s\r\n"+
 			"Content-Length: %d\r\n\r\n%s", testToken, maxValueBytes, make([]byte, maxValueBytes))

@@ -186,42 +186,14 @@ func TestCausesOnTCP(t *testing.T) {
 	}
 }
 
-// pipes is the listener of a daemon in virtual time.
-type pipes struct {
-	dialed chan net.Conn
-	closed chan struct{}
-}
-
-func (pipes) Addr() net.Addr { return &net.TCPAddr{} }
-
-func (p pipes) Close() error {
-	close(p.closed)
-	return nil
-}
-
-func (p pipes) Accept() (net.Conn, error) {
-	select {
-	case c := <-p.dialed:
-		return c, nil
-	case <-p.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-// dialer returns a function that connects to the listener after a delay.
-func (p pipes) dialer(delay time.Duration) func(context.Context, string) (net.Conn, error) {
+// dialer returns a function that connects to a listener after a delay.
+func dialer(l *testport.Listener, delay time.Duration) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, _ string) (net.Conn, error) {
-		near, far := net.Pipe()
 		select {
 		case <-time.After(delay):
 		case <-ctx.Done():
 		}
-		select {
-		case p.dialed <- far:
-			return near, nil
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+		return l.Dial(ctx, "", "")
 	}
 }
 
@@ -233,13 +205,10 @@ func TestLateStream(t *testing.T) {
 			s := &site{t: t, text: "Spread_Segment unicast:1 { a 10.0.0.1 }\nSpread_Segment unicast:2 { b 10.0.0.2 }\n"}
 			rig, c := testrig.New(t), s.config(onTCP)
 			c.Local.Listen = []string{}
-			var ports [2]pipes
-			for i := range ports {
-				ports[i] = pipes{make(chan net.Conn), make(chan struct{})}
-			}
+			ports := [2]*testport.Listener{testport.InMemory(&net.TCPAddr{}), testport.InMemory(&net.TCPAddr{})}
 			start := func(i int) *setup.Daemon {
 				return rig.Serve(c, i, nil, func(cfg *setup.Config) {
-					cfg.Streams.Listener, cfg.Streams.Dial = ports[i], ports[1-i].dialer(delays[i])
+					cfg.Streams.Listener, cfg.Streams.Dial = ports[i], dialer(ports[1-i], delays[i])
 				})
 			}
 			start(1)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -20,6 +21,7 @@ import (
 	"evensong/internal/server/transport"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testmutant"
+	"evensong/internal/testing/testport"
 )
 
 func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
@@ -31,43 +33,22 @@ type network struct {
 	t *testing.T
 
 	mu        sync.Mutex
-	listeners map[netip.AddrPort]*pipeListener
+	listeners map[netip.AddrPort]*testport.Listener
 }
 
 // inBubble runs a test on a network.
 func inBubble(t *testing.T, test func(*testing.T, *network)) {
-	synctest.Test(t, func(t *testing.T) { test(t, &network{t: t, listeners: map[netip.AddrPort]*pipeListener{}}) })
+	synctest.Test(t, func(t *testing.T) {
+		test(t, &network{t: t, listeners: map[netip.AddrPort]*testport.Listener{}})
+	})
 }
 
 func address(host int) netip.AddrPort {
 	return netip.MustParseAddrPort(fmt.Sprintf("[fd00:0:0:%x::1]:4803", host))
 }
 
-type pipeListener struct {
-	addr   netip.AddrPort
-	conns  chan net.Conn
-	closed chan struct{}
-	once   sync.Once
-}
-
-func (l *pipeListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.addr) }
-
-func (l *pipeListener) Close() error {
-	l.once.Do(func() { close(l.closed) })
-	return nil
-}
-
-func (l *pipeListener) Accept() (net.Conn, error) {
-	select {
-	case c := <-l.conns:
-		return c, nil
-	case <-l.closed:
-		return nil, net.ErrClosed
-	}
-}
-
-func (n *network) listen(at netip.AddrPort) *pipeListener {
-	l := &pipeListener{addr: at, conns: make(chan net.Conn), closed: make(chan struct{})}
+func (n *network) listen(at netip.AddrPort) *testport.Listener {
+	l := testport.InMemory(net.TCPAddrFromAddrPort(at))
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.listeners[at] = l
@@ -97,16 +78,16 @@ func (n *network) dial(ctx context.Context, from, to netip.AddrPort) (net.Conn, 
 	near, left := net.Pipe()
 	right, far := net.Pipe()
 	from = netip.AddrPortFrom(from.Addr(), 50000)
-	select {
-	case l.conns <- pipe{far, to, from}:
-	case <-l.closed:
+	c, err := l.Offer(ctx, pipe{near, from, to}, pipe{far, to, from})
+	if errors.Is(err, net.ErrClosed) {
 		return nil, syscall.ECONNREFUSED
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	}
+	if err != nil {
+		return nil, err
 	}
 	go relay(left, right)
 	go relay(right, left)
-	return pipe{near, from, to}, nil
+	return c, nil
 }
 
 func relay(from, to net.Conn) {

@@ -16,25 +16,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/testing/testport"
 )
-
-type pipeListener chan net.Conn
-
-func (l pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "pipe"} }
-func (l pipeListener) Close() error   { close(l); return nil }
-
-func (l pipeListener) Accept() (net.Conn, error) {
-	conn, ok := <-l
-	if !ok {
-		return nil, net.ErrClosed
-	}
-	return conn, nil
-}
 
 // A pair has a donor and a receiver.
 type pair struct {
 	donor, receiver *Endpoint
-	listener        pipeListener
+	listener        *testport.Listener
 	known           atomic.Pointer[Key]
 	write           func(io.Writer) error
 	donations       atomic.Int32
@@ -62,12 +51,11 @@ func (c tapped) Read(b []byte) (int, error) { return io.TeeReader(c.Conn, c.seen
 
 func inPair(t *testing.T, test func(*testing.T, *pair)) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &pair{listener: make(pipeListener), outcomes: make(chan error, 8)}
+		addr := &net.UnixAddr{Name: "pipe"}
+		p := &pair{listener: testport.InMemory(addr), outcomes: make(chan error, 8)}
 		p.donor, _ = New(p.listener, nil)
-		p.receiver, _ = New(make(pipeListener), func(context.Context, string) (net.Conn, error) {
-			here, there := net.Pipe()
-			p.listener <- there
-			return tapped{here, &p.seen}, nil
+		p.receiver, _ = New(testport.InMemory(addr), func(context.Context, string) (net.Conn, error) {
+			return tapped{p.listener.Connect(), &p.seen}, nil
 		})
 		p.known.Store(&p.receiver.Key)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -174,9 +162,8 @@ func TestSilentConnections(t *testing.T) {
 	inPair(t, func(t *testing.T, p *pair) {
 		var open atomic.Int32
 		for range 3 * maxHandshakes {
-			here, there := net.Pipe()
 			open.Add(1)
-			p.listener <- there
+			here := p.listener.Connect()
 			go func() {
 				_, _ = io.Copy(io.Discard, here)
 				open.Add(-1)

@@ -2,6 +2,7 @@
 
 // Package testport reserves ports of the loopback interface for tests. A port stays free while a test restarts its
 // daemon: other tests respect the reservation, also in other processes, and the system assigns only higher ports.
+// Tests in virtual time use [InMemory].
 package testport
 
 import (
