@@ -3,9 +3,7 @@
 package statecodec
 
 import (
-	"fmt"
 	"reflect"
-	"strings"
 	"testing"
 )
 
@@ -18,13 +16,11 @@ type generated struct {
 func (g *generated) ProtoReflect() int { return g.state }
 
 func TestProtobufNeedsCodec(t *testing.T) {
-	for _, err := range []error{
+	for i, err := range []error{
 		CheckValues(JSON{}, reflect.TypeFor[*generated]()),
 		CheckValues(JSON{}, reflect.TypeFor[struct{ Batch []*generated }]()),
 		checkState(JSON{}, &generated{}),
 	} {
-		if !strings.Contains(fmt.Sprint(err), "WithCodec") {
-			t.Error("the error lacks the remedy: ", err)
-		}
+		wantError(t, i, err, "WithCodec")
 	}
 }

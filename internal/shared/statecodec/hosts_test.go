@@ -10,16 +10,15 @@ import (
 )
 
 func TestMoveTimes(t *testing.T) {
-	type wrapped struct{ time.Time }
 	type dates struct {
 		Self    *dates
 		Any     any
 		Map     map[time.Time][1]*time.Time
-		Wrapped wrapped
+		Wrapped ownTimes
 	}
 	at := time.Unix(1e9, 0)
 	zone := time.FixedZone("", 60)
-	d := &dates{Any: at, Map: map[time.Time][1]*time.Time{at: {new(at)}}, Wrapped: wrapped{at}}
+	d := &dates{Any: at, Map: map[time.Time][1]*time.Time{at: {new(at)}}, Wrapped: ownTimes{at}}
 	d.Self = d
 	MoveTimes(d, func(time.Time) *time.Location { return zone })
 	zones := map[*time.Location]int{}

@@ -9,7 +9,6 @@ import (
 	"io"
 	"math/big"
 	"reflect"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -61,10 +60,7 @@ func TestLostEntries(t *testing.T) {
 		{nested{}, ""},
 		{0, ""},
 	} {
-		err := CheckEntries(JSON{}, reflect.TypeOf(r.value))
-		if (err == nil) != (r.want == "") || err != nil && !strings.Contains(err.Error(), r.want) {
-			t.Errorf("%T: %v, want %q", r.value, err, r.want)
-		}
+		wantError(t, reflect.TypeOf(r.value), CheckEntries(JSON{}, reflect.TypeOf(r.value)), r.want)
 	}
 	if err := CheckEntries(nil, reflect.TypeFor[lostCount]()); err != nil {
 		t.Error(err) // another codec has other rules
@@ -93,9 +89,8 @@ func TestSnapshotsForTests(t *testing.T) {
 		"amount would get lost":            &hiddenOperation{},
 		"statecodec_test.go":               &brokenState{},
 	} {
-		if _, err := TakeSnapshot(machine); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, want %s", err, want)
-		}
+		_, err := TakeSnapshot(machine)
+		wantError(t, want, err, want)
 	}
 }
 

@@ -4,14 +4,12 @@ package statecodec
 
 import (
 	"encoding/json"
-	"strings"
 	"testing"
 	"time"
 )
 
 type (
 	hiddenTimes struct{ Promoted time.Time }
-	wrappedTime struct{ time.Time }
 	// optionalTime hides its time behind its own conversion.
 	optionalTime struct{ at time.Time }
 	// civilDay has no offset in JSON, so a move would change it.
@@ -24,7 +22,7 @@ type (
 		List     [][1]*time.Time
 		Map      map[time.Time]time.Time
 		Any      any
-		Wrapped  wrappedTime
+		Wrapped  ownTimes
 		Optional optionalTime
 		Day      *civilDay
 		Text     string
@@ -53,7 +51,7 @@ func TestInUTC(t *testing.T) {
 		op := timedOperation{hiddenTimes: hiddenTimes{x}, At: x, Next: &timedOperation{At: x}}
 		op.List, op.Any = [][1]*time.Time{{&x}, {}}, []any{1, nil, x}
 		op.Map = map[time.Time]time.Time{x: x}
-		op.Wrapped, op.Optional = wrappedTime{x}, optionalTime{x}
+		op.Wrapped, op.Optional = ownTimes{x}, optionalTime{x}
 		op.Day, op.Text = new(civilDay(at)), at.Format(time.RFC3339)
 		op.Next.Omitted = op.Next
 		return op
@@ -78,8 +76,6 @@ func TestInUTC(t *testing.T) {
 	twice := timedOperation{Map: map[time.Time]time.Time{at: at, at.UTC(): at}}
 	for want, op := range map[string]timedOperation{"contains itself": own, "two zones": twice} {
 		_, err = operations.InUTC(op)
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", want, err)
-		}
+		wantError(t, want, err, want)
 	}
 }

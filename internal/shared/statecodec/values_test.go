@@ -64,10 +64,10 @@ func try[V any](v V) error {
 	return err
 }
 
-func wantError(t *testing.T, row int, err error, want string) {
+func wantError(t *testing.T, row any, err error, want string) {
 	t.Helper()
 	if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
-		t.Errorf("row %d: %v, want %q", row, err, want)
+		t.Errorf("row %v: %v, want %q", row, err, want)
 	}
 }
 
