@@ -12,13 +12,14 @@ import (
 	"testing"
 
 	"evensong/client"
+	"evensong/internal/testing/testwait"
 )
 
 func TestLongNames(t *testing.T) {
 	addr := "evensong://" + alone(t)
 	for _, size := range []int{31, 32, 255} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			ctx := testContext(t)
+			ctx := testwait.Context(t)
 			group := strings.Repeat("g", size)
 			a := dial(t, addr, strings.Repeat("a", size-len("##d")))
 			b := dial(t, addr, strings.Repeat("b", size-len("##d")))
@@ -48,7 +49,7 @@ func expectBothCasts(t *testing.T, c *Conn, group string) {
 // A session of the Spread protocol sees a long private name in its short form, and can send to that.
 func TestShortFormOfLongName(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	a := dial(t, addr, "a")
 	b := dial(t, "evensong://"+addr, strings.Repeat("b", 100))
 	must(t, b.Send(ctx, a.PrivateGroup(), nil))
@@ -61,7 +62,7 @@ func TestShortFormOfLongName(t *testing.T) {
 
 func TestTooLongNames(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	for scheme, limit := range map[string]int{"": 31, "evensong://": 255} {
 		c := dial(t, scheme+addr, fmt.Sprint("c", limit), WithAutoFlush())
 		group := strings.Repeat("g", limit+1)
@@ -103,7 +104,7 @@ func TestTransferWithLongNames(t *testing.T) {
 	addr := "evensong://" + alone(t)
 	var running sync.WaitGroup
 	defer running.Wait()
-	ctx, cancel := context.WithCancel(testContext(t))
+	ctx, cancel := context.WithCancel(testwait.Context(t))
 	defer cancel()
 	group := strings.Repeat("g", 255)
 	want := ""

@@ -4,7 +4,6 @@ package vsync_test
 
 import (
 	"bytes"
-	"io"
 	"testing"
 	"time"
 
@@ -35,12 +34,10 @@ type answering struct {
 func (g *answering) join(w *world) {
 	m := w.add(hosts[len(w.members)%len(hosts)])
 	isFirst := len(w.members) == 1
-	w.run(m, smallBudget, func(r *vsync.Replica) {
+	w.run(m, smallBudget, beforeSave(w.pause(100*g.slow)), func(r *vsync.Replica) {
 		if isFirst && g.backlog > 0 {
 			r.MaxBacklog = g.backlog
 		}
-		save := r.Save
-		r.Save = func(to io.Writer) error { w.pause(100 * g.slow)(); return save(to) }
 		r.Apply = func(u *vsync.Message) {
 			if isFirst && u.Data[0] == 0 {
 				w.pause(g.slow)()
@@ -173,13 +170,9 @@ func TestCallbackWaitsForAnotherReplica(t *testing.T) {
 // A bulk load has filled the backlog of a joiner, whose transfer takes long.
 func TestLightSenderPassesWaitingLoader(t *testing.T) {
 	inWorld(t, distant, func(w *world) {
-		slowSave := func(r *vsync.Replica) {
-			stateless(r)
-			save := r.Save
-			r.Save = func(to io.Writer) error { w.pause(15 * time.Second)(); return save(to) }
-		}
-		a := w.holder("a", slowSave)
-		b := w.join("b", slowSave)
+		slowSave := beforeSave(w.pause(15 * time.Second))
+		a := w.holder("a", stateless, slowSave)
+		b := w.join("b", stateless, slowSave)
 		w.until("the state", func() bool { return b.ready })
 		w.flood(a, "g", bulkBytes)
 		w.join("c", stateless)

@@ -20,6 +20,17 @@ func beforeSave(f func()) func(*vsync.Replica) {
 	}
 }
 
+// when returns a function that calls f only while the test has set a flag.
+func (w *world) when(flag *bool, f func()) func() {
+	return func() {
+		var isSet bool
+		w.locked(func() { isSet = *flag })
+		if isSet {
+			f()
+		}
+	}
+}
+
 // A holder is suspended, and two programs join shortly after each other.
 func TestTwoViewsBesideSuspendedHolder(t *testing.T) {
 	testlong.Test(t, "a long simulation")
@@ -69,13 +80,7 @@ func TestInterruptedMergeLendsNoMark(t *testing.T) {
 			w.primary = true
 			slow := false
 			for _, host := range []string{"a", "c", "c"} {
-				w.holder(host, w.choices(&all), beforeSave(func() {
-					var wait bool
-					w.locked(func() { wait = slow })
-					if wait {
-						w.pause(5 * time.Second)()
-					}
-				}))
+				w.holder(host, w.choices(&all), beforeSave(w.when(&slow, w.pause(5*time.Second))))
 			}
 			a, c := w.members[0], w.members[1]
 			w.split("c")
@@ -152,13 +157,7 @@ func TestEmptyOriginStaysEmpty(t *testing.T) {
 		block, resume := w.blocker()
 		slow := false
 		for range 20 {
-			w.holder("c", beforeSave(func() {
-				var wait bool
-				w.locked(func() { wait = slow })
-				if wait {
-					block()
-				}
-			}))
+			w.holder("c", beforeSave(w.when(&slow, block)))
 		}
 		c := w.members[1]
 		slow = true

@@ -152,16 +152,12 @@ func TestSavePanicsInAMerge(t *testing.T) {
 		obsolete := 0
 		a := w.holder("a")
 		broken := true
-		w.holder("a", func(r *vsync.Replica) {
-			save := r.Save
-			r.Save = func(to io.Writer) error {
-				if broken {
-					broken = false
-					panic("a bug")
-				}
-				return save(to)
+		w.holder("a", beforeSave(func() {
+			if broken {
+				broken = false
+				panic("a bug")
 			}
-		})
+		}))
 		w.wait(a.Abort)
 		b := w.holder("b", func(r *vsync.Replica) {
 			r.Obsolete = func(vsync.Candidate) { w.locked(func() { obsolete++ }) }

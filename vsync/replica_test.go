@@ -263,16 +263,12 @@ func TestStalledReceiver(t *testing.T) {
 			w.paddingBytes = size
 			b, c := w.add("b"), w.add("c")
 			a := w.add("a")
-			w.run(a, func(r *vsync.Replica) {
-				save := r.Save
-				r.Save = func(to io.Writer) error {
-					if a.saves == 0 {
-						flood := make([]byte, 2<<20) // the session reads until it has twice its budget
-						noError(w.t, a.Unicast(w.t.Context(), "g", b.PrivateGroup(), client.Agreed, 0, flood))
-					}
-					return save(to)
+			w.run(a, beforeSave(func() {
+				if a.saves == 0 {
+					flood := make([]byte, 2<<20) // the session reads until it has twice its budget
+					noError(w.t, a.Unicast(w.t.Context(), "g", b.PrivateGroup(), client.Agreed, 0, flood))
 				}
-			})
+			}))
 			w.sleep(time.Second)
 			w.run(c)
 			w.run(b, func(r *vsync.Replica) {

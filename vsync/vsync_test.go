@@ -16,15 +16,10 @@ import (
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testwait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func testContext(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
 
 // alone starts a daemon without peers and returns its address for clients.
 func alone(t testing.TB, voters ...string) string {
@@ -34,7 +29,7 @@ func alone(t testing.TB, voters ...string) string {
 
 func dial(t testing.TB, addr, name string, opts ...Option) *Conn {
 	t.Helper()
-	c, err := Dial(testContext(t), addr, append(opts, WithClient(client.WithName(name)))...)
+	c, err := Dial(testwait.Context(t), addr, append(opts, WithClient(client.WithName(name)))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +47,7 @@ func must(t testing.TB, err error) {
 // next returns the next event, which must be an E.
 func next[E Event](t testing.TB, c *Conn) E {
 	t.Helper()
-	ev, err := c.Next(testContext(t))
+	ev, err := c.Next(testwait.Context(t))
 	if err != nil {
 		t.Fatalf("%s: %v", c.PrivateGroup(), err)
 	}
@@ -66,7 +61,7 @@ func next[E Event](t testing.TB, c *Conn) E {
 // joined adds a member to a group, answers the flush requests of the others, and receives the view at all of them.
 func joined(t testing.TB, group string, newcomer *Conn, members ...*Conn) {
 	t.Helper()
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	must(t, newcomer.Join(ctx, group))
 	for _, c := range members {
 		if !c.opts.autoFlush {
@@ -83,7 +78,7 @@ func joined(t testing.TB, group string, newcomer *Conn, members ...*Conn) {
 
 func TestViewChange(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	a, b := dial(t, addr, "a"), dial(t, addr, "b")
 	joined(t, "g", a)
 
@@ -151,7 +146,7 @@ func TestViewChange(t *testing.T) {
 // Each refusal has the number that Spread's library returns, and nothing is sent.
 func TestRefusals(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	a, b := dial(t, addr, "a"), dial(t, addr, "b")
 	joined(t, "g", a)
 	cast := func(group string, s client.Service, typ int16) error { return a.Multicast(ctx, group, s, typ, nil) }
@@ -200,7 +195,7 @@ func TestRefusals(t *testing.T) {
 
 func TestAutoFlush(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	a, b := dial(t, addr, "a", WithAutoFlush()), dial(t, addr, "b")
 	joined(t, "g", a)
 	joined(t, "g", b, a)
@@ -243,7 +238,7 @@ func TestAutoFlush(t *testing.T) {
 // else happens.
 func TestPlainMember(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	under, err := client.Dial(ctx, addr, client.WithName("a"))
 	must(t, err)
 	o, err := newOptions([]Option{WithFlushTimeout(20 * time.Millisecond)})
@@ -287,7 +282,7 @@ func nextOf[E Event](t testing.TB, c *Conn) E {
 // same to the others.
 func TestEviction(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	stuck := dial(t, addr, "stuck")
 	joined(t, "g", stuck)
 	under, err := client.Dial(ctx, addr, client.WithName("a"))
@@ -334,7 +329,7 @@ func TestEviction(t *testing.T) {
 // either protocol, with or without this package.
 func TestEvictionByTheDaemon(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	a := dial(t, "evensong://"+addr, "a", WithFlushTimeout(20*time.Millisecond))
 	joined(t, "g", a)
 	plain, err := client.Dial(ctx, addr, client.WithName("plain"))
@@ -381,7 +376,7 @@ func (r *removing) Evict(ctx context.Context, group, member string, id client.Vi
 
 func TestDialAndWrap(t *testing.T) {
 	addr := alone(t)
-	ctx := testContext(t)
+	ctx := testwait.Context(t)
 	if _, err := Dial(ctx, addr, WithReceiveQueue(-1)); !errors.Is(err, ErrIllegalParam) {
 		t.Errorf("negative queue: %v", err)
 	}
@@ -447,14 +442,7 @@ func TestDialAndWrap(t *testing.T) {
 // stops.
 func TestTwoDaemons(t *testing.T) {
 	ds := testdaemon.OnSockets(t).StartAll(testdaemon.Names(2), nil)
-	ctx := testContext(t)
-	other, err := client.Dial(ctx, "evensong://"+ds[0].ListenAddrs()[0].String())
-	must(t, err)
-	for len(other.Peers()) == 0 { // until the daemons are connected
-		_, err := other.Next(ctx)
-		must(t, err)
-	}
-	other.Close()
+	ctx := testwait.Context(t)
 	a := dial(t, ds[0].ListenAddrs()[0].String(), "a")
 	b := dial(t, ds[1].ListenAddrs()[0].String(), "b")
 	c := dial(t, ds[1].ListenAddrs()[0].String(), "c")
@@ -556,12 +544,12 @@ func TestPrimary(t *testing.T) {
 	if p := next[*PrimaryChange](t, c); p.Primary != client.PrimaryYes || p.GroupName() != "" || p.String() != "primary: yes" {
 		t.Errorf("%+v", p)
 	}
-	must(t, c.Join(testContext(t), "g"))
+	must(t, c.Join(testwait.Context(t), "g"))
 	if v := next[*View](t, c); v.Primary != client.PrimaryYes {
 		t.Errorf("view %v, primary %v", v, v.Primary)
 	}
 	plain := dial(t, addr, "b", WithAutoFlush())
-	must(t, plain.Join(testContext(t), "h"))
+	must(t, plain.Join(testwait.Context(t), "h"))
 	if v := next[*View](t, plain); v.Primary != client.PrimaryUnclaimed {
 		t.Errorf("view %v, primary %v", v, v.Primary)
 	}
