@@ -335,14 +335,11 @@ members have finished.
 	f.BoolVar(&c.Flush, "flush", false, "use view synchrony: all members must agree (flush) before each new view")
 	f.BoolVar(&noPause, "no-pause", false, "do not pause between changes (default pause: "+timing.DefaultPause.String()+")")
 	f.BoolVar(&raw, "raw", false, "print the latency of each join and leave in ms, without statistics")
-	bindOutput(cmd, &output)
+	bindCheckedOutput(cmd, &output)
 	completeNoFiles(cmd, "server", "group", "size", "count", "measuring")
 	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"all", "load", "measure"}, cobra.ShellCompDirectiveNoFileComp))
 	session = bindSession(cmd, &c.Session, "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkOutput(output); err != nil {
-			return err
-		}
 		switch role {
 		case "all":
 		case "load":
@@ -423,14 +420,11 @@ func newLinkSendCommand() *cobra.Command {
 	f.DurationVarP(&s.Interval, "interval", "t", udptest.DefaultInterval, "pause for this `DURATION` between bursts")
 	f.IntVarP(&s.Count, "count", "n", udptest.DefaultCount, "send `N` packets")
 	f.IntVar(&s.Bytes, "size", udptest.DefaultBytes, "packet size in `BYTES`, "+strconv.Itoa(udptest.MinBytes)+" to "+strconv.Itoa(udptest.MaxBytes))
-	bindOutput(cmd, &output)
+	bindCheckedOutput(cmd, &output)
 	zeroIsFine(cmd, "interval")
 	useCustomBounds(cmd, "port", "size", "count")
 	completeNoFiles(cmd, "to", "from", "port", "burst", "interval", "count", "size")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkOutput(output); err != nil {
-			return err
-		}
 		var err error
 		if s.To, err = udpAddress("--to", to, port, 1); err != nil {
 			return err
@@ -492,13 +486,10 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 	f.BoolVarP(&display, "display", "d", false, "print each packet")
 	f.DurationVar(&r.Idle, "idle", 3*time.Second, "stop after this `DURATION` without a packet")
 	f.DurationVar(&timeout, "timeout", 0, "stop after this `DURATION` (default: no limit)")
-	bindOutput(cmd, &output)
+	bindCheckedOutput(cmd, &output)
 	useCustomBounds(cmd, "port")
 	completeNoFiles(cmd, "address", "interface", "port", "idle", "timeout")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkOutput(output); err != nil {
-			return err
-		}
 		if at == "" {
 			at = "0.0.0.0"
 		}

@@ -71,10 +71,7 @@ Exit status: 0 usable, also with warnings, 2 wrong usage, 3 not usable.`,
 		SilenceUsage:  true,
 		SilenceErrors: false,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := f.take(args); err != nil {
-				return err
-			}
-			return f.report(cmd, config.TextOptions{}, true)
+			return f.report(cmd, args, config.TextOptions{}, true)
 		},
 	}
 	f.bind(cmd)
@@ -93,10 +90,7 @@ func newConfigShowCommand() *cobra.Command {
 		Args:         arguments(0, 1),
 		SilenceUsage: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := f.take(args); err != nil {
-				return err
-			}
-			return f.report(cmd, opts, false)
+			return f.report(cmd, args, opts, false)
 		},
 	}
 	f.bind(cmd)
@@ -154,7 +148,10 @@ func unusedOnTCP(c *config.Config) (out []config.Problem) {
 
 // report reads the configuration, prints its errors and warnings, and fails with status 3 if the configuration is
 // invalid. check adds the tests for a start.
-func (f *configFlags) report(cmd *cobra.Command, opts config.TextOptions, check bool) error {
+func (f *configFlags) report(cmd *cobra.Command, args []string, opts config.TextOptions, check bool) error {
+	if err := f.take(args); err != nil {
+		return err
+	}
 	if err := checkOutput(f.output); err != nil {
 		return err
 	}
@@ -237,9 +234,6 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 		Args:         arguments(2, 2),
 		SilenceUsage: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if err := checkOutput(f.output); err != nil {
-				return err
-			}
 			var read [2]config.Config
 			for i, path := range args {
 				c, err := config.Load(path)
@@ -268,7 +262,7 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 			return nil
 		},
 	}
-	bindOutput(cmd, &f.output)
+	bindCheckedOutput(cmd, &f.output)
 	cmd.Flags().BoolVar(&f.resolve, "resolve", false, "look up host names")
 	return cmd
 }

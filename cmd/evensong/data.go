@@ -87,12 +87,9 @@ func dataSpaces() *cobra.Command {
   evensong data spaces -o json | jq -r '.[].space'`,
 		Args: arguments(0, 0),
 	}
-	bindOutput(cmd, &output)
+	bindCheckedOutput(cmd, &output)
 	open := dataSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkOutput(output); err != nil {
-			return err
-		}
 		ctx, stop := interruptible(cmd)
 		defer stop()
 		s, err := open(ctx, true)

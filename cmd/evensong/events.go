@@ -41,9 +41,7 @@ Exit status: 0 success, 1 a daemon did not answer, 2 wrong usage, 5 refused by a
 			if c.Since < 0 {
 				return usage(fmt.Errorf("--since %v: use a positive duration such as 24h", c.Since))
 			}
-			if len(args) == 1 {
-				c.Group = args[0]
-			}
+			c.Group = strings.Join(args, "")
 			if follow {
 				return explain.Follow(ctx, f.reach, c, f.output == "json", cmd.OutOrStdout(), cmd.ErrOrStderr())
 			}

@@ -265,6 +265,12 @@ func bindOutput(cmd *cobra.Command, output *string) {
 	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
 }
 
+// bindCheckedOutput adds --output to a command, which checks the value before it runs.
+func bindCheckedOutput(cmd *cobra.Command, output *string) {
+	bindOutput(cmd, output)
+	cmd.PreRunE = func(*cobra.Command, []string) error { return checkOutput(*output) }
+}
+
 // spflooderBytes is the maximum message size of Spread's program.
 const spflooderBytes = 100000
 

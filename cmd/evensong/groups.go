@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -37,10 +38,7 @@ Exit status: 0 success, 1 no such group, or no daemon answered, 2 wrong usage, 5
 		Args:              arguments(0, 1),
 		ValidArgsFunction: f.complete(true),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
-			name := ""
-			if len(args) == 1 {
-				name = args[0]
-			}
+			name := strings.Join(args, "")
 			if asClient(cmd) {
 				session.read(cmd)
 				o.Timeout = f.reach.Timeout

@@ -72,13 +72,10 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		ValidArgsFunction: f.complete,
 	}
 	cmd.Flags().StringVar(&f.space, "space", datajson.DefaultSpace, "`NAME` of the space")
-	bindOutput(cmd, &f.output)
+	bindCheckedOutput(cmd, &f.output)
 	completeNoFiles(cmd, "space")
 	f.session = bindSession(cmd, &f.o, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := checkOutput(f.output); err != nil {
-			return err
-		}
 		f.session.read(cmd)
 		f.space = spaceOrDefault(cmd, f.space)
 		ctx, stop := interruptible(cmd)

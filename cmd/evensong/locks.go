@@ -30,12 +30,9 @@ its map holds it. An import can write such entries.
 	}
 	cmd.Flags().StringVar(&space, "space", "", "`NAME` of the only space to list (default: all)")
 	completeNoFiles(cmd, "space")
-	bindOutput(cmd, &output)
+	bindCheckedOutput(cmd, &output)
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := checkOutput(output); err != nil {
-			return err
-		}
 		if err := needSpace(cmd); err != nil {
 			return usage(err)
 		}

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -74,7 +75,7 @@ func checkNumber(f *pflag.Flag) error {
 	switch f.Value.Type() {
 	case "duration":
 		d, _ := time.ParseDuration(f.Value.String())
-		sign = compare(d)
+		sign = cmp.Compare(d, 0)
 		such := "10s"
 		if usual, _ := time.ParseDuration(f.DefValue); usual > 0 {
 			such = shortDuration(usual)
@@ -84,10 +85,10 @@ func checkNumber(f *pflag.Flag) error {
 		want = "use a positive duration, such as " + such
 	case "int":
 		n, _ := strconv.Atoi(f.Value.String())
-		sign = compare(n)
+		sign = cmp.Compare(n, 0)
 	case "float64":
 		x, _ := strconv.ParseFloat(f.Value.String(), 64)
-		sign = compare(x)
+		sign = cmp.Compare(x, 0) // NaN counts as negative
 		want = "use a positive number"
 	default:
 		return nil
@@ -99,17 +100,6 @@ func checkNumber(f *pflag.Flag) error {
 		want = "use 0 or more"
 	}
 	return fmt.Errorf("--%s %s: %s", f.Name, f.Value, want)
-}
-
-// compare is 1 for a positive number, 0 for zero, else -1: NaN counts as negative.
-func compare[T ~int | ~int64 | ~float64](x T) int {
-	switch {
-	case x > 0:
-		return 1
-	case x == 0:
-		return 0
-	}
-	return -1
 }
 
 // shortDuration formats a duration as users write it: 1m, not 1m0s.
