@@ -282,9 +282,7 @@ func (r *Reach) isHealed(ctx context.Context, ts []Target) bool {
 
 // asShown returns the components by the names that a daemon shows, which can be long or short.
 func (r *Reach) asShown(ctx context.Context, t Target, components map[string]int) map[string]int {
-	ctx, cancel := r.Limit(ctx)
-	defer cancel()
-	s, _ := t.Client.Status(ctx) // without an answer, the names stay
+	s, _ := request(ctx, r.timeout(), t.Client.Status) // without an answer, the names stay
 	out := map[string]int{}
 	for name, component := range components {
 		shown, _ := shownName(&s, name)
@@ -585,9 +583,7 @@ func (t *Target) left(ctx context.Context, r Reach) bool {
 	if t.via == nil {
 		return false
 	}
-	c, cancel := r.Limit(ctx)
-	defer cancel()
-	m, err := t.via.Members(c)
+	m, err := request(ctx, r.timeout(), t.via.Members)
 	return err == nil && !slices.ContainsFunc(m.Members, func(x api.Member) bool { return x.Name == t.Name })
 }
 

@@ -12,28 +12,27 @@ import (
 // summaryMachines is how many disk machines a summary shows.
 const summaryMachines = 3
 
-// diskMachineRows returns the lines about the first disk machines, their stores and their problems.
-func diskMachineRows(d *api.DataState, most int) (rows [][2]string) {
+// writeDiskMachines prints the lines about the first disk machines, their stores and their problems.
+func writeDiskMachines(row rowFunc, d *api.DataState, most int) {
 	machines := d.CurrentDiskMachines()
 	machines = machines[:min(len(machines), most)]
 	for i := range machines {
 		o := &machines[i]
-		rows = append(rows, [2]string{"disk machine", logText(o)})
+		row("disk machine", "%s", logText(o))
 		if text := o.Membership(); text != "" {
-			rows = append(rows, [2]string{"", text})
+			row("", "%s", text)
 		}
 		for _, s := range o.Stores {
-			rows = append(rows, [2]string{"", "store " + s.String()})
+			row("", "store %s", s.String())
 		}
 		for _, f := range o.Findings {
-			rows = append(rows, [2]string{"problem", f.Text}, [2]string{"", f.Next})
+			row("problem", "%s", f.Text)
+			row("", "%s", f.Next)
 		}
 	}
 	if len(machines) > 0 && len(machines) < d.DiskMachines.Total {
-		text := fmt.Sprintf("and %d more: see evensong kv list", d.DiskMachines.Total-len(machines))
-		rows = append(rows, [2]string{"disk machine", text})
+		row("disk machine", "and %d more: see evensong kv list", d.DiskMachines.Total-len(machines))
 	}
-	return rows
 }
 
 func logText(o *disklog.Overview) string {

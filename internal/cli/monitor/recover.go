@@ -24,22 +24,20 @@ type RecoverOptions struct {
 
 // Recover lets new data begin when a majority of the voters is lost. Without Yes, it shows what that would lose.
 func Recover(ctx context.Context, r Reach, o RecoverOptions, w io.Writer) error {
+	if o.Yes {
+		return Command(ctx, r, func(c *admin.Client, ctx context.Context) (api.Done, error) {
+			return c.RecoverData(ctx, o.Recovery)
+		}, w)
+	}
 	return ask(ctx, &r, func(ctx context.Context, c *admin.Client) error {
-		if !o.Yes {
-			s, err := c.Status(ctx)
-			if err != nil {
-				return err
-			}
-			if err := s.CheckApart(); err != nil {
-				return err
-			}
-			return preview(w, &s, &o.Recovery)
+		s, err := c.Status(ctx)
+		if err != nil {
+			return err
 		}
-		done, err := c.RecoverData(ctx, o.Recovery)
-		if err == nil {
-			_, err = fmt.Fprintln(w, done.Text)
+		if err := s.CheckApart(); err != nil {
+			return err
 		}
-		return err
+		return preview(w, &s, &o.Recovery)
 	})
 }
 

@@ -335,9 +335,7 @@ func writeMembership(row rowFunc, s *api.Status) {
 	if text := dataText(&s.Data, false); text != "" {
 		row("data", "%s", text)
 	}
-	for _, r := range dataRows(&s.Data) {
-		row(r[0], "%s", r[1])
-	}
+	writeDataDetails(row, &s.Data)
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)
 	}

@@ -221,9 +221,6 @@ func isName(sockets []admin.Socket, name string) bool {
 }
 
 func found(sockets []admin.Socket) string {
-	if len(sockets) == 0 {
-		return "it has none"
-	}
 	var names []string
 	for _, s := range sockets {
 		names = append(names, s.Name)

@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -18,8 +19,10 @@ func TestTransferText(t *testing.T) {
 	} {
 		transfer.Name = "c"
 		transfer.Donor = "a"
-		rows := dataRows(&api.DataState{Transfers: []api.DataTransfer{transfer}})
-		if len(rows) != 1 || !strings.Contains(rows[0][1], want) {
+		var rows []string
+		row := func(_, format string, a ...any) { rows = append(rows, fmt.Sprintf(format, a...)) }
+		writeDataDetails(row, &api.DataState{Transfers: []api.DataTransfer{transfer}})
+		if len(rows) != 1 || !strings.Contains(rows[0], want) {
 			t.Errorf("%+v gives %q, want %q", transfer, rows, want)
 		}
 	}

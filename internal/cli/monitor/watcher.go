@@ -57,10 +57,8 @@ func (w *Watcher) Ask(ctx context.Context, ts []Target) []*Report {
 	out := make([]*Report, len(ts))
 	admin.Each(len(ts), func(i int) {
 		t := ts[i]
-		c, cancel := w.reach.Limit(ctx)
-		defer cancel()
 		r := &Report{Daemon: t.Name, At: t.Client.Address()}
-		s, err := t.Client.Status(c)
+		s, err := request(ctx, w.reach.timeout(), t.Client.Status)
 		r.when = time.Now()
 		if t.via != nil && errors.Is(err, context.DeadlineExceeded) { // the daemon that forwards the request runs
 			err = fmt.Errorf("no answer through the ring within %v", w.reach.timeout())
