@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"runtime"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -221,12 +222,7 @@ func (r *Report) Write(w io.Writer) error {
 
 // asked reports whether there are figures of daemons.
 func (r *Report) asked() bool {
-	for _, l := range r.Runs {
-		if l.Daemons != nil {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(r.Runs, func(l *Load) bool { return l.Daemons != nil })
 }
 
 // crowd describes the sessions.
