@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -137,10 +138,7 @@ func Sockets(dir string) []Socket {
 		out = append(out, Socket{Name: name, Port: port, Path: join(dir, filepath.Base(p))})
 	}
 	slices.SortFunc(out, func(a, b Socket) int {
-		if c := strings.Compare(a.Name, b.Name); c != 0 {
-			return c
-		}
-		return a.Port - b.Port
+		return cmp.Or(strings.Compare(a.Name, b.Name), a.Port-b.Port)
 	})
 	return out
 }
