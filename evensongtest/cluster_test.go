@@ -342,7 +342,7 @@ func TestMistakes(t *testing.T) {
 func TestBasicsOnTCP(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
 		"Partition": TestPartition, "Pause": TestPause, "Crash": TestCrash, "Groups": TestGroups, "Views": TestViews,
-		"Bank": TestBank, "HandOver": TestHandOver,
+		"Bank": TestBank,
 	} {
 		t.Run(name, test)
 	}

@@ -96,3 +96,14 @@ func TestPollingLetsTimePass(t *testing.T) {
 		}
 	})
 }
+
+// countUp writes growing numbers to a key, and notes each finished write.
+func countUp(ctx context.Context, m *replicated.Map[int], key string, written *atomic.Int64) {
+	for n := 1; ctx.Err() == nil; n++ {
+		err := m.Put(ctx, key, n)
+		if err == nil {
+			written.Store(int64(n))
+		}
+		time.Sleep(20 * ms)
+	}
+}

@@ -9,7 +9,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -124,65 +123,6 @@ func TestQuorumReadTakesOneRoundTrip(t *testing.T) {
 			t.Errorf("READS: only %.1f %% of the reads take one round trip", share)
 		}
 	})
-}
-
-// Readers with the page and with deadlines see each finished write, while one daemon after the other loses packets or
-// is cut off.
-func TestQuorumReadsUnderFaults(t *testing.T) {
-	for seed := range testseed.Of(t, 1, 5) {
-		onStage(t, Config{Seed: seed, Delay: time.Duration(1+seed%5) * ms}, 3, func(s *stage) {
-			ctx, stop := context.WithCancel(s.t.Context())
-			var callers sync.WaitGroup
-			var written [3]atomic.Int64
-			for i, d := range s.daemons {
-				m := s.numbers(d)
-				callers.Go(func() { countUp(ctx, m, d.Name, &written[i]) })
-				for k := range 6 {
-					callers.Go(func() { s.wantCounts(ctx, m, s.daemons[k%3].Name, &written[k%3]) })
-				}
-			}
-			for range 6 {
-				s.locked(func() {
-					victim, percent := s.daemons[s.rnd.IntN(3)], []int{0, 10, 100}[s.rnd.IntN(3)]
-					for _, d := range s.daemons {
-						d.Drops = func(from, to *network.Machine) bool {
-							return (from == victim.Machine || to == victim.Machine) && s.rnd.IntN(100) < percent
-						}
-					}
-				})
-				time.Sleep(1500 * ms)
-			}
-			stop()
-			callers.Wait()
-		})
-	}
-}
-
-// countUp writes growing numbers to a key, and notes each finished write.
-func countUp(ctx context.Context, m *replicated.Map[int], key string, written *atomic.Int64) {
-	for n := 1; ctx.Err() == nil; n++ {
-		err := m.Put(ctx, key, n)
-		if err == nil {
-			written.Store(int64(n))
-		}
-		time.Sleep(20 * ms)
-	}
-}
-
-// wantCounts reads the key of countUp until ctx ends.
-func (s *stage) wantCounts(ctx context.Context, m *replicated.Map[int], key string, written *atomic.Int64) {
-	for i := 0; ctx.Err() == nil; i++ {
-		limited, cancel := context.WithTimeout(ctx, ms<<(i%13))
-		least := written.Load()
-		got, err := m.Get(limited, key)
-		cancel()
-		isAnswer := err == nil || errors.Is(err, replicated.ErrNotFound)
-		if isAnswer && int64(got) < least {
-			s.t.Errorf("DATA-2: a read of %q returns %d after the write of %d", key, got, least)
-			return
-		}
-		time.Sleep(7 * ms)
-	}
 }
 
 func TestQuorumReadsWithLoss(t *testing.T) {

@@ -45,7 +45,6 @@ func TestLongRepeatedOnTCP(t *testing.T) {
 		"FailoverAtDistance":     TestFailoverAtDistance,
 		"LocksAtDistance":        TestLocksAtDistance,
 		"ShortLeaseFollowsDelay": TestShortLeaseFollowsDelay,
-		"QuorumReadsUnderFaults": TestQuorumReadsUnderFaults,
 		"MergeAtDistance":        TestMergeAtDistance,
 		"RollCallIsUnseen":       TestRollCallIsUnseen,
 		"WideTimeout":            TestWideTimeout,

@@ -243,7 +243,7 @@ func bankWithOutages(c *scenario.Scenario) {
 		})
 	}
 	time.Sleep(c.UpTo(6 * time.Second))
-	strikeAndHeal(c, 4, 6*time.Second)
+	c.StrikeAndHeal(4, 6*time.Second)
 	close(stop)
 	work.Wait()
 	time.Sleep(20 * time.Second) // entries that have ended are back

@@ -46,17 +46,6 @@ func TestReasonOfOutage(t *testing.T) {
 	})
 }
 
-// strikeAndHeal injects one fault of the daemons at a time. Each fault, and each pause after it, lasts up to a limit.
-func strikeAndHeal(c *scenario.Scenario, faults int, limit time.Duration) {
-	for range faults {
-		c.Strike(scenario.Partitions | scenario.Crashes | scenario.Delays)
-		time.Sleep(c.UpTo(limit))
-		c.Heal()
-		c.Settle()
-		time.Sleep(c.UpTo(limit))
-	}
-}
-
 // Daemons crash, pause and lose the network while programs take a lock, lead and share work. Only one program at a time
 // has each of them. In the end, all programs get them.
 func TestLocksOfDaemons(t *testing.T) {
@@ -124,7 +113,7 @@ func TestLocksOfDaemons(t *testing.T) {
 					}()
 				}
 			}
-			strikeAndHeal(c, 8, 8*time.Second)
+			c.StrikeAndHeal(8, 8*time.Second)
 			time.Sleep(10 * time.Second)
 			mu.Lock()
 			if len(workers) != 4 || count["lock"] < 20 || count["lead"] < 20 || count["split"] < 4 {

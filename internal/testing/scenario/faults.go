@@ -105,6 +105,17 @@ func (s *Scenario) Storm(faults int, kinds Kinds) {
 	}
 }
 
+// StrikeAndHeal injects one fault of the daemons at a time. Each fault, and each pause after it, lasts up to a limit.
+func (s *Scenario) StrikeAndHeal(faults int, limit time.Duration) {
+	for range faults {
+		s.Strike(Partitions | Crashes | Delays)
+		time.Sleep(s.UpTo(limit))
+		s.Heal()
+		s.Settle()
+		time.Sleep(s.UpTo(limit))
+	}
+}
+
 // Heal ends all faults, and starts all daemons and programs. It does not wait for them.
 func (s *Scenario) Heal() {
 	s.Partition()

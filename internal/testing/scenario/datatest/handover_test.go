@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-package evensongtest_test
+package datatest
 
 import (
 	"context"
@@ -11,32 +11,37 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
-	"evensong/evensongtest"
+	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
 
 // An election has programs with names of one letter, at the daemons a, b and c. It checks each term.
 type election struct {
-	*evensongtest.Cluster
+	*scenario.Scenario
 	t      *testing.T
 	caller *replicated.Space // takes no part
 	pause  time.Duration     // suffices for a few commits
 
-	mu     sync.Mutex
+	// The mutex guards these fields.
 	active context.Context // of the function that runs
 	token  replicated.Token
 	terms  string // the names of all leaders so far
 }
 
-func inElection(t *testing.T, cfg evensongtest.Config, test func(*election)) {
-	synctest.Test(t, func(t *testing.T) {
-		c := cfg.Start(t, "a", "b", "c")
-		test(&election{Cluster: c, t: t, caller: c.Open("a", "demo"), pause: 50*time.Millisecond + 30*cfg.Delay})
+func inElection(t *testing.T, cfg scenario.Config, test func(*election)) {
+	scenario.Run(t, cfg, func(s *scenario.Scenario) {
+		s.Start("a", "b", "c")
+		e := &election{Scenario: s, t: s.T, pause: 50*time.Millisecond + 30*cfg.Delay}
+		e.caller = e.open("a")
+		test(e)
 	})
+}
+
+func (e *election) open(daemon string, options ...replicated.Option) *replicated.Space {
+	return e.Open(e.Host(daemon), "demo", options...)
 }
 
 // enter lets programs at a daemon join the line. Each leads until its context ends.
@@ -48,13 +53,13 @@ func (e *election) enter(daemon, names string) {
 
 // enterWith adds a program that calls work in each of its terms.
 func (e *election) enterWith(daemon, name string, work func(context.Context, *replicated.Space)) {
-	s := e.Open(daemon, "demo", replicated.WithName(name))
+	s := e.open(daemon, replicated.WithName(name))
 	go func() {
 		_ = s.Lead(e.t.Context(), "x", func(ctx context.Context, token replicated.Token) error {
 			e.begin(ctx, name, token)
 			work(ctx, s)
-			e.mu.Lock()
-			defer e.mu.Unlock()
+			e.Lock()
+			defer e.Unlock()
 			e.active = nil
 			return nil
 		})
@@ -63,8 +68,8 @@ func (e *election) enterWith(daemon, name string, work func(context.Context, *re
 }
 
 func (e *election) begin(ctx context.Context, name string, token replicated.Token) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.Lock()
+	defer e.Unlock()
 	if e.active != nil {
 		e.t.Errorf("DATA-8: %s leads while the last of %q still works", name, e.terms)
 	}
@@ -78,10 +83,12 @@ func (e *election) begin(ctx context.Context, name string, token replicated.Toke
 
 // enterDeaf adds the entry of a program that ignores wishes, as Python programs and commands do.
 func (e *election) enterDeaf(name string) (leave func()) {
-	s := e.Open("a", "demo")
+	s := e.open("a")
 	line, err := replicated.OpenMap[string](e.t.Context(), s, "lead:x")
-	must(e.t, err)
-	must(e.t, line.PutEphemeral(e.t.Context(), name, name))
+	if err == nil {
+		err = line.PutEphemeral(e.t.Context(), name, name)
+	}
+	e.Require(err == nil, "LIVE", "%v", err)
 	return func() { s.Close() }
 }
 
@@ -100,8 +107,8 @@ func (e *election) handOver(to string, want error) string {
 func (e *election) wantTerms(want string) {
 	e.t.Helper()
 	time.Sleep(e.pause)
-	e.mu.Lock()
-	defer e.mu.Unlock()
+	e.Lock()
+	defer e.Unlock()
 	if e.terms != want || e.active == nil || e.active.Err() != nil {
 		e.t.Errorf("HANDOVER: the leaders were %q, want %q with the last one still at work", e.terms, want)
 	}
@@ -109,8 +116,8 @@ func (e *election) wantTerms(want string) {
 
 // Only the chosen programs lead. Programs that have made way can be chosen at once.
 func TestHandOver(t *testing.T) {
-	for _, delay := range []time.Duration{0, 50 * time.Millisecond} {
-		inElection(t, evensongtest.Config{Delay: delay}, func(e *election) {
+	for _, cfg := range []scenario.Config{{}, {Delay: 50 * ms}, {TCP: true}, {Delay: 50 * ms, TCP: true}} {
+		inElection(t, cfg, func(e *election) {
 			e.enter("a", "p")
 			e.enter("b", "qr")
 			e.enter("c", "s")
@@ -119,7 +126,7 @@ func TestHandOver(t *testing.T) {
 				e.handOver(to, nil)
 			}
 			took := time.Since(began) / 5
-			t.Logf("with a delay of %v, a call takes %v", delay, took)
+			t.Logf("with a delay of %v, a call takes %v", cfg.Delay, took)
 			if took > 2*e.pause {
 				t.Error("HANDOVER: that is too slow")
 			}
@@ -129,7 +136,7 @@ func TestHandOver(t *testing.T) {
 }
 
 func TestHandOverRefusesNames(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		e.handOver("p", replicated.ErrNotFound)
 		e.enter("a", "pqqp")
 		e.handOver("", replicated.ErrNotFound)
@@ -145,7 +152,7 @@ func TestHandOverRefusesNames(t *testing.T) {
 
 // The leader keeps its entry while it finishes its work, even beyond the wish. A second wish is refused.
 func TestHandOverAwaitsLeader(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		e.enterWith("a", "p", func(ctx context.Context, s *replicated.Space) {
 			<-ctx.Done()
 			e.handOver("q", replicated.ErrHeld)
@@ -163,7 +170,7 @@ func TestHandOverAwaitsLeader(t *testing.T) {
 }
 
 func TestHandOverByLeader(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		e.enterWith("a", "p", func(ctx context.Context, s *replicated.Space) {
 			time.Sleep(time.Second)
 			err := s.HandOver(ctx, "x", "r")
@@ -178,7 +185,7 @@ func TestHandOverByLeader(t *testing.T) {
 }
 
 func TestHandOverEndsTryLead(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		err := e.caller.TryLead(e.t.Context(), "x", func(ctx context.Context, _ replicated.Token) error {
 			e.enter("b", "qr")
 			return e.caller.HandOver(ctx, "x", "r")
@@ -192,7 +199,7 @@ func TestHandOverEndsTryLead(t *testing.T) {
 
 // A leader or a waiter that ignores the wish makes the call fail. The wish has no effect afterwards.
 func TestHandOverIsIgnored(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		leaveLead := e.enterDeaf("old leader")
 		e.enter("a", "p")
 		leaveLine := e.enterDeaf("old waiter")
@@ -213,23 +220,23 @@ func TestHandOverIsIgnored(t *testing.T) {
 
 // The wish of a caller that is cut off stays for a lease. It binds no later leader, and blocks no later wish.
 func TestHandOverStaleWish(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		leaveLead := e.enterDeaf("old leader")
 		e.enter("b", "pq")
-		another := e.Open("c", "demo")
+		another := e.open("c")
 		go func() { _ = another.HandOver(e.t.Context(), "x", "q") }()
 		time.Sleep(e.pause)
-		e.Partition("a b", "c")
+		e.Partition(e.Host("c"))
+		e.Settle()
 		leaveLead()
 		e.wantTerms("q")
 		e.handOver("p", nil)
 		e.wantTerms("qp") // although q is next again
-		e.Heal()
 	})
 }
 
 func TestHandOverToDyingSuccessor(t *testing.T) {
-	inElection(t, evensongtest.Config{}, func(e *election) {
+	inElection(t, scenario.Config{}, func(e *election) {
 		e.enter("a", "p")
 		leaveLine := e.enterDeaf("old waiter")
 		time.AfterFunc(time.Second, e.enterDeaf("dying"))
@@ -239,31 +246,28 @@ func TestHandOverToDyingSuccessor(t *testing.T) {
 
 		e.enter("b", "q")
 		e.enter("c", "r")
-		e.Partition("a b", "c")
+		e.Partition(e.Host("c"))
+		e.Settle()
 		e.handOver("r", nil) // its entry outlasts it
 		time.Sleep(5 * time.Second)
 		e.wantTerms("pq")
-		e.Heal()
 	})
 }
 
 // Three callers make wishes at once, and give up at random times, while the network and the daemons fail.
 func TestHandOverUnderFaults(t *testing.T) {
 	for seed := range testseed.Of(t, 1, 10) {
-		cfg := evensongtest.Config{Seed: seed, Delay: time.Duration(seed%3) * 5 * time.Millisecond}
+		cfg := scenario.Config{Seed: seed, Delay: time.Duration(seed%3) * 5 * time.Millisecond}
 		inElection(t, cfg, func(e *election) {
 			ctx, stop := context.WithCancel(e.t.Context())
 			var callers sync.WaitGroup
 			var done atomic.Int32
 			for i, daemon := range []string{"a", "b", "c"} {
 				e.enter(daemon, "pqrstu"[2*i:2*i+2])
-				s := e.Open(daemon, "demo")
+				s := e.open(daemon)
 				callers.Go(func() { done.Add(wishAtRandom(ctx, s, rand.New(rand.NewPCG(seed, uint64(i))))) })
 			}
-			rnd := rand.New(rand.NewPCG(seed, 3))
-			for range 4 {
-				e.failAtRandom(rnd)
-			}
+			e.StrikeAndHeal(4, 5*time.Second)
 			stop()
 			callers.Wait()
 			time.Sleep(10 * time.Second)
@@ -291,34 +295,13 @@ func wishAtRandom(ctx context.Context, s *replicated.Space, rnd *rand.Rand) (don
 	return done
 }
 
-func (e *election) failAtRandom(rnd *rand.Rand) {
-	wait := func() { time.Sleep(time.Duration(rnd.IntN(5000)) * time.Millisecond) }
-	names := []string{"a", "b", "c", "a", "b"}[rnd.IntN(3):]
-	wait()
-	switch rnd.IntN(4) {
-	case 0:
-		e.Partition(names[0], names[1]+" "+names[2])
-		defer e.Heal()
-	case 1:
-		e.Partition("a", "b", "c")
-		defer e.Heal()
-	case 2:
-		e.Crash(names[0])
-		defer e.Restart(names[0])
-	default:
-		e.Pause(names[0])
-		defer e.Resume(names[0])
-	}
-	wait()
-}
-
 // Further calls leave the wish of the first one alone, at whichever moment they time out.
 func TestHandOverOutlastsImpatientCalls(t *testing.T) {
-	inElection(t, evensongtest.Config{Delay: time.Millisecond}, func(e *election) {
+	inElection(t, scenario.Config{Delay: time.Millisecond}, func(e *election) {
 		e.enter("a", "p")
 		leaveLine := e.enterDeaf("old waiter")
 		e.enter("b", "q")
-		callers := []*replicated.Space{e.caller, e.Open("c", "demo")}
+		callers := []*replicated.Space{e.caller, e.open("c")}
 		var first sync.WaitGroup
 		first.Go(func() { e.handOver("q", nil) })
 		time.Sleep(e.pause)
