@@ -9,7 +9,6 @@ require (
 	go.etcd.io/etcd/api/v3 v3.7.5
 	go.etcd.io/etcd/client/v3 v3.7.5
 	golang.org/x/sys v0.51.0
-	golang.org/x/term v0.49.0
 	google.golang.org/grpc v1.86.0
 )
 

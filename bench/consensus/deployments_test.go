@@ -119,7 +119,8 @@ func TestLatencyCountsFromDueTime(t *testing.T) {
 }
 
 func TestBestConfigurationRepeats(t *testing.T) {
-	d := &deployments{rounds: 3, sheet: &sheet{}, bench: &bench{Bench: &run.Bench{Progress: run.Progress{Off: true}}}}
+	d := quietDeployments(io.Discard)
+	d.rounds = 3
 	var ran []float64
 	kind := func(workload, side) (list []trial) {
 		for _, score := range []float64{1, 7, 2} {
@@ -166,15 +167,14 @@ func TestSheet(t *testing.T) {
 	}
 	const want = "| t | x | y |\n| --- | --- | --- |\n| a | 0.0046 / 99 | – |\n| b | – | 12,000 |\n" +
 		"| c | 2 / 20 | 2 (1 to 9) |\n"
-	got := s.Markdown()
-	if !strings.HasSuffix(got, want) {
+	got := s.table("t").Markdown()
+	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
 
 func quietDeployments(notes io.Writer) *deployments {
-	progress := run.Progress{W: notes, Off: true}
-	return &deployments{rounds: 1, sheet: &sheet{}, bench: &bench{Bench: &run.Bench{Progress: progress}}}
+	return &deployments{rounds: 1, sheet: &sheet{}, bench: &bench{Bench: &run.Bench{Log: notes, Quiet: true}}}
 }
 
 func TestStolenTimeRepeatsATrial(t *testing.T) {

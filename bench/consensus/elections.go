@@ -59,8 +59,7 @@ func (p *program) stand(ctx context.Context, option string) error {
 // compareElections measures how long a system has no leading program after a kill. A separate daemon survives its
 // program.
 func (d *deployments) compareElections(ctx context.Context) error {
-	embedded := system{name: embeddedName, kind: evensongName, program: run.Self()}
-	systems := []system{ownSystem(evensongName), embedded, ownSystem(raftName)}
+	systems := []system{ownSystem(evensongName), ownSystem(embeddedName), ownSystem(raftName)}
 	columns := []string{"separate daemon", "embedded", "Raft"}
 	for round, i := range run.Turns(d.rounds, len(systems)) {
 		d.bench.Say("leaders: round %d of %d, %s", round+1, d.rounds, systems[i].name)
@@ -73,7 +72,7 @@ func (d *deployments) compareElections(ctx context.Context) error {
 				if err != nil {
 					return fmt.Errorf("%s: %w", e.what, err)
 				}
-				d.sheet.add(single(leaderTable, e.what, columns[i], milliseconds(wait)))
+				d.sheet.add(single(leaderTable, e.what, columns[i], run.Milliseconds(wait)))
 			}
 			return nil
 		})

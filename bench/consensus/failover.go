@@ -64,14 +64,14 @@ func (d *deployments) compareFailovers(ctx context.Context) error {
 		next := contenders[i]
 		for _, f := range failures {
 			var pause time.Duration
-			measure := func(c *cluster) (err error) {
-				pause, err = c.failOver(ctx, f, next.commands)
-				return err
+			measure := func() error {
+				return d.withCluster(ctx, next.system, s, network, func(c *cluster) (err error) {
+					pause, err = c.failOver(ctx, f, next.commands)
+					return err
+				})
 			}
 			what := next.row + ", " + f.column
-			err := d.bench.undisturbed(what, func() error {
-				return d.retry(ctx, func() error { return d.withCluster(ctx, next.system, s, network, measure) })
-			})
+			err := d.bench.undisturbed(what, func() error { return d.bench.Retry(ctx, nil, measure) })
 			if ctx.Err() != nil {
 				return err
 			}
@@ -80,7 +80,7 @@ func (d *deployments) compareFailovers(ctx context.Context) error {
 				continue
 			}
 			d.bench.Say("round %d of %d, %s: %v", round+1, d.rounds, what, pause)
-			d.sheet.add(single(failoverTable, next.row, f.column, milliseconds(pause)))
+			d.sheet.add(single(failoverTable, next.row, f.column, run.Milliseconds(pause)))
 		}
 	}
 	return errors.Join(failed...)

@@ -104,15 +104,7 @@ func (g *gatherMember) putAsync(_ context.Context, key, value string) error {
 }
 
 func (g *gatherMember) do(_ context.Context, op operation) (int, error) {
-	b, err := encodeOperation(op)
-	if err != nil {
-		return 0, err
-	}
-	list, err := g.propose(b, 1)
-	if err != nil {
-		return 0, err
-	}
-	return list[0], nil
+	return proposeOperation(op, g.propose)
 }
 
 // propose adds a proposal with so many operations to the next entry, and returns their results.

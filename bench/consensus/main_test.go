@@ -159,7 +159,7 @@ func TestBestRival(t *testing.T) {
 	s := &sheet{}
 	s.addLoopback(found, systems)
 	const want = "| --- |\n| writes | 2 | 2 |\n| asynchronous writes | 1 | 3 |\n"
-	if got := s.Markdown(); !strings.HasSuffix(got, want) {
+	if got := s.table(loopbackTable).Markdown(); !strings.HasSuffix(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -53,7 +52,7 @@ func (d *deployments) measurePeaks(ctx context.Context) error {
 			if row.isEmbedded {
 				measure = d.memberPeaks
 			}
-			err := measure(ctx, row, state)
+			err := d.bench.WithCluster(func(c *run.Cluster) error { return measure(ctx, c, row, state) })
 			if err != nil {
 				return fmt.Errorf("%s: %w", row.title, err)
 			}
@@ -63,18 +62,12 @@ func (d *deployments) measurePeaks(ctx context.Context) error {
 }
 
 // daemonPeaks fills a separate daemon, and then restarts it.
-func (d *deployments) daemonPeaks(ctx context.Context, row peakRow, state int) (err error) {
+func (d *deployments) daemonPeaks(ctx context.Context, c *run.Cluster, row peakRow, state int) error {
 	port, err := d.bench.Port()
 	if err != nil {
 		return err
 	}
 	etcd := fmt.Sprint("127.0.0.1:", port)
-	c, err := d.bench.NewCluster()
-	if err != nil {
-		return err
-	}
-	defer c.Stop()
-	defer func() { err = c.Explain(err) }()
 	err = c.StartVoters(ctx, 1, "disk", func(voter *run.Daemon) {
 		voter.Args = append(voter.Args, "--data-limit", fmt.Sprint(int64(peakDataLimit)))
 		if row.load == etcdName {
@@ -107,14 +100,12 @@ func (d *deployments) daemonPeaks(ctx context.Context, row peakRow, state int) (
 	return space.Close()
 }
 
-func (d *deployments) memberPeaks(ctx context.Context, row peakRow, state int) error {
-	dir := filepath.Join(d.bench.Dir, row.load)
-	defer os.RemoveAll(dir)
-	member, err := d.bench.Start(d.bench.Dir, row.load, nil, run.Self(), "filler", row.load, dir, strconv.Itoa(state))
+func (d *deployments) memberPeaks(ctx context.Context, c *run.Cluster, row peakRow, state int) error {
+	dir := filepath.Join(c.Dir, row.load)
+	member, err := c.StartProgram(row.load, nil, run.Self(), "filler", row.load, dir, strconv.Itoa(state))
 	if err != nil {
 		return err
 	}
-	defer member.Stop()
 	return d.addPeaks(ctx, row, state, member, dir, func() error {
 		answer, err := member.Ask(ctx, "")
 		for err == nil && answer != "true" {

@@ -168,11 +168,15 @@ func (w *window) flush() (err error) {
 }
 
 func (m *raftMember) do(_ context.Context, op operation) (int, error) {
+	return proposeOperation(op, m.propose)
+}
+
+func proposeOperation(op operation, propose func([]byte, int) ([]int, error)) (int, error) {
 	b, err := encodeOperation(op)
 	if err != nil {
 		return 0, err
 	}
-	list, err := m.propose(b, 1)
+	list, err := propose(b, 1)
 	if err != nil {
 		return 0, err
 	}

@@ -33,7 +33,7 @@ func (d *deployments) measureRates(ctx context.Context, s setting, systems []sys
 			continue
 		}
 		var last rates
-		err := d.retry(ctx, func() error {
+		err := d.bench.Retry(ctx, nil, func() error {
 			last = rates{}
 			return d.measureRounds(ctx, s, systems, some, last)
 		})
@@ -158,7 +158,7 @@ func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum count,
 			return sum, 0, err
 		}
 	}
-	serverBefore := servers.time()
+	serverBefore := run.CPU(servers)
 	for i, m := range members {
 		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers(i), d))
 		if err != nil {
@@ -169,7 +169,7 @@ func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum count,
 	if err != nil {
 		return sum, 0, err
 	}
-	serverTime = servers.time() - serverBefore
+	serverTime = run.CPU(servers) - serverBefore
 	for _, n := range counts {
 		sum.Rate, sum.Total = sum.Rate+n.Rate, sum.Total+n.Total
 	}

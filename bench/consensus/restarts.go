@@ -19,22 +19,21 @@ const countersPerDaemon = 4
 
 // measureRestarts finds the longest update while three daemons with their data in memory restart or die in turn.
 func (d *deployments) measureRestarts(ctx context.Context) error {
-	c, err := d.bench.NewCluster()
+	return d.bench.WithCluster(func(c *run.Cluster) error { return d.restartUnderLoad(ctx, c) })
+}
+
+func (d *deployments) restartUnderLoad(ctx context.Context, c *run.Cluster) error {
+	err := c.StartVoters(ctx, 3, "memory", nil)
 	if err != nil {
 		return err
-	}
-	defer c.Stop()
-	err = c.StartVoters(ctx, 3, "memory", nil)
-	if err != nil {
-		return c.Explain(err)
 	}
 	measure := func(row string, restarts int, end func(*run.Child)) error {
 		d.bench.Say("%s", row)
 		longest, err := longestUpdate(ctx, c.Daemons, func() error { return restartInTurn(ctx, c, restarts, end) })
 		if err == nil {
-			d.sheet.add(single(restartTable, row, "longest", milliseconds(longest)))
+			d.sheet.add(single(restartTable, row, "longest", run.Milliseconds(longest)))
 		}
-		return c.Explain(err)
+		return err
 	}
 	for range d.rounds {
 		err := measure("each daemon restarts in turn", len(c.Daemons), (*run.Child).Stop)

@@ -69,7 +69,6 @@ func rounded(v float64) string {
 
 // A sheet has the results of the deployments. Tables, rows and columns appear in the order of their first entries.
 type sheet struct {
-	run.Origin
 	Entries []entry
 }
 
@@ -141,9 +140,3 @@ func (s *sheet) tables() (list []run.Table) {
 	}
 	return list
 }
-
-// Markdown implements [run.Result].
-func (s *sheet) Markdown() string { return s.InMarkdown(s.tables()...) }
-
-// Text implements [run.Result].
-func (s *sheet) Text() string { return s.InText(s.tables()...) }

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strconv"
 	"strings"
+
+	"evensong/bench/run"
 )
 
 // maxStealPercent is the share of all CPU time that the hypervisor may take during a measurement.
@@ -46,7 +48,7 @@ func (b *bench) undisturbed(what string, measure func() error) error {
 		if err != nil || percent <= maxStealPercent {
 			return err
 		}
-		if attempt == attempts {
+		if attempt == run.Attempts {
 			b.Note("%s: the hypervisor took %.0f %% of the CPU time; giving up, so this result counts", what, percent)
 			return nil
 		}

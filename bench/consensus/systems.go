@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"evensong/bench/run"
 	"evensong/internal/testing/testcluster"
 )
 
@@ -40,22 +39,21 @@ const etcdPackage = "go.etcd.io/etcd/server/v3"
 type system struct {
 	name, kind string
 	timeout    time.Duration // of Raft; zero: the library's defaults
-	program    string        // the executable with the callers
 	server     string        // etcd's executable
 }
 
-// ownSystem returns a system of a kind whose callers run in this executable.
-func ownSystem(kind string) system { return system{name: kind, kind: kind, program: run.Self()} }
-
-func (s *system) isEmbedded() bool {
-	return s.name == embeddedName || isMachine(s.name)
+func ownSystem(name string) system {
+	if name == embeddedName || isMachine(name) {
+		return system{name: name, kind: evensongName}
+	}
+	return system{name: name, kind: name}
 }
 
 func isMachine(name string) bool { return name == machineName || name == keyedName }
 
 // hasDaemons reports whether the members are separate daemons of Evensong.
 func (s *system) hasDaemons() bool {
-	return !s.isEmbedded() && (s.kind == evensongName || s.kind == portName || s.kind == leasedPortName)
+	return s.name == evensongName || s.name == portName || s.name == leasedPortName
 }
 
 // buildEtcd returns the path of the server. etcd.mod pins its version, and the go command caches the executable.

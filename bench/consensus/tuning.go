@@ -33,7 +33,7 @@ func (d *deployments) tuneRaft(ctx context.Context, s setting, network *testclus
 	tuned.timeout = max(shortestTimeout, 4*s.Trip)
 	for len(found) < len(tuningLoads) {
 		l := tuningLoads[len(found)]
-		row := fmt.Sprintf("Raft, tuned for %s load (%g ms)", l.name, milliseconds(tuned.timeout))
+		row := fmt.Sprintf("Raft, tuned for %s load (%g ms)", l.name, run.Milliseconds(tuned.timeout))
 		d.bench.Say("trying %s", row)
 		soak := func(c *cluster) error {
 			elected, err := run.Reports[bool](ctx, programs(c.members), fmt.Sprint("soak ", l.callers))

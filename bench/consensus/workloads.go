@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -31,7 +30,7 @@ const usualWrites = 5
 const fewCallers = 256
 
 func (w workload) String() string {
-	link := fmt.Sprintf("%g ms", milliseconds(w.in.Trip))
+	link := fmt.Sprintf("%g ms", run.Milliseconds(w.in.Trip))
 	if w.in.Mbit > 0 {
 		link = fmt.Sprint(w.in.Mbit, " Mbit/s")
 	}
@@ -40,7 +39,7 @@ func (w workload) String() string {
 		text += fmt.Sprintf(", %d bytes", w.in.ValueBytes)
 	}
 	if w.in.Sync > 0 {
-		text += fmt.Sprintf(", syncs +%g ms", milliseconds(w.in.Sync))
+		text += fmt.Sprintf(", syncs +%g ms", run.Milliseconds(w.in.Sync))
 	}
 	if w.isLopsided {
 		text += ", at one member"
@@ -133,7 +132,7 @@ func (d *deployments) retrySteps(ctx context.Context, steps []step, take func([]
 			steps, tries = steps[done:], 0
 		}
 		tries++
-		if tries < attempts {
+		if tries < run.Attempts {
 			d.bench.Note("repeating with new clusters: %v", err)
 			continue
 		}
@@ -199,10 +198,8 @@ func (d *deployments) systemsOf(name string) (string, []system) {
 		return "Raft", []system{ownSystem(forwardName), ownSystem(pipelineName)}
 	case etcdName:
 		return etcdName, []system{d.etcd}
-	case embeddedName, machineName, keyedName:
-		return name, []system{{name: name, kind: evensongName, program: run.Self()}}
 	}
-	return filepath.Base(name), []system{{name: d.own, kind: evensongName, program: name}}
+	return name, []system{ownSystem(name)}
 }
 
 func (d *deployments) workloads(s setting) (list []workload) {

@@ -28,19 +28,17 @@ const (
 )
 
 // measureClients finds a daemon's memory for an idle client, and the time for the joins of a large group.
-func (b *bench) measureClients(ctx context.Context) (err error) {
-	ring, err := b.Ring(ctx, 1, nil)
+func (b *bench) measureClients(ctx context.Context, c *run.Cluster) error {
+	err := c.StartRing(ctx, 1, nil)
 	if err != nil {
 		return err
 	}
-	defer run.Stop(ring)
-	defer func() { err = run.Explain(err, ring) }()
 	members := b.o.clients / clientsPerGroup
-	before, _ := ring[0].Memory()
+	before, _ := c.Daemons[0].Memory()
 	b.Say("clients: connecting %d", b.o.clients)
 	var all []*viewer
 	for i := range b.o.clients {
-		conn, err := net.Dial("unix", ring[0].Unix)
+		conn, err := net.Dial("unix", c.Daemons[0].Unix)
 		if err != nil {
 			return err
 		}
@@ -58,7 +56,7 @@ func (b *bench) measureClients(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	after, _ := ring[0].Memory()
+	after, _ := c.Daemons[0].Memory()
 	b.r.add(fmt.Sprintf("%d idle clients: memory for each, KiB", len(all)), (after-before)/float64(len(all))/1024)
 
 	b.Say("clients: %d join one group", members)

@@ -23,14 +23,13 @@ const (
 )
 
 // measureGroups finds what many groups cost three daemons. Their members are clients of the first daemon.
-func (b *bench) measureGroups(ctx context.Context) (err error) {
+func (b *bench) measureGroups(ctx context.Context, c *run.Cluster) error {
 	b.Say("groups: joining %d", b.o.groups)
-	ring, err := b.Ring(ctx, 3, nil)
+	err := c.StartRing(ctx, 3, nil)
 	if err != nil {
 		return err
 	}
-	defer run.Stop(ring)
-	defer func() { err = run.Explain(err, ring) }()
+	ring := c.Daemons
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // aborts all sessions
 	hasGroups := func(d *run.Daemon, n int) error {
@@ -76,8 +75,8 @@ func (b *bench) measureGroups(ctx context.Context) (err error) {
 			return hasGroups(ring[2], b.o.groups)
 		}},
 		{"all members disconnect", func() error {
-			for _, c := range owners {
-				c.Abort()
+			for _, owner := range owners {
+				owner.Abort()
 			}
 			return hasGroups(ring[1], 0)
 		}},
@@ -88,7 +87,7 @@ func (b *bench) measureGroups(ctx context.Context) (err error) {
 		if err != nil || lost != nil {
 			return fmt.Errorf("%s: %w", change.what, errors.Join(err, lost))
 		}
-		add("pause when "+change.what+", ms", millis(pause))
+		add("pause when "+change.what+", ms", run.Milliseconds(pause))
 	}
 	return nil
 }

@@ -40,13 +40,11 @@ type options struct {
 
 	what     []system
 	against  []system
-	nodes    []int
+	nodes    int
 	bytes    []int
 	measures []string
 	pairs    int
-	warm     time.Duration
 	time     time.Duration
-	sweep    []string // settings of corosync to try
 	sweeps   time.Duration
 
 	daemons         []int
@@ -71,12 +69,18 @@ const (
 )
 
 const (
-	window = 200     // own messages that a member has in flight under load
-	lead   = 2 << 20 // bytes that a member may be ahead of the slowest receiver
+	window = 200                    // own messages that a member has in flight under load
+	warm   = 300 * time.Millisecond // before each run counts
+	lead   = 2 << 20                // bytes that a member may be ahead of the slowest receiver
 )
 
-// defaultSweep are the settings of corosync that are tried beside its defaults, for each transport.
-const defaultSweep = "default,window_size=100+max_messages=50,window_size=300+max_messages=100,window_size=300+max_messages=100+netmtu=8000"
+// sweepSettings are the settings of totem that a sweep tries with each transport. The first are corosync's defaults.
+var sweepSettings = [][]string{
+	nil,
+	{"window_size=100", "max_messages=50"},
+	{"window_size=300", "max_messages=100"},
+	{"window_size=300", "max_messages=100", "netmtu=8000"},
+}
 
 func main() {
 	run.Main("peers", &options{}, map[string]run.Role{"member": run.EvensongMember})
@@ -85,7 +89,7 @@ func main() {
 // systemsHelp explains the flags -what and -against.
 var systemsHelp = strings.Join(names(), ", ") + `.
 Options follow with +: evensong+safe, evensong+loss=0.01 (each daemon drops this share of its datagrams),
-evensong+binary=PROGRAM, corosync-TRANSPORT+SETTING=VALUE of totem. corosync is the best of -sweep with all transports`
+evensong+binary=PROGRAM. corosync is the best of a sweep over its transports and settings`
 
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.parts, "parts", pairsPart, "`PARTS` to measure: pairs (of systems), rings, start (the first row "+
@@ -96,17 +100,12 @@ func (o *options) Flags(f *flag.FlagSet) {
 	f.IntVar(&o.runs, "runs", 3, "`RUNS` of each part except pairs; the result has medians")
 	run.List(f, &o.what, "what", evensong, "`SYSTEMS` to compare", parseSystem)
 	run.List(f, &o.against, "against", corosync, "`SYSTEMS` to compare each of them with: "+systemsHelp, parseSystem)
-	run.List(f, &o.nodes, "nodes", "4", "`NUMBERS` of nodes, one after the other", run.Between(1, run.MaxMembers))
+	f.IntVar(&o.nodes, "nodes", 4, "`NUMBER` of nodes")
 	run.List(f, &o.bytes, "bytes", "100", "payload `BYTES`", run.Between(run.MinPayload, 65000))
 	run.List(f, &o.measures, "measure", load, "`WAYS` to send: load, ping (one in flight), idle (nothing)",
 		run.OneOf(load, ping, idle))
 	f.IntVar(&o.pairs, "pairs", 9, "`PAIRS` of runs of each comparison; the result has medians")
-	f.DurationVar(&o.warm, "warm", 300*time.Millisecond, "`TIME` before each run counts")
 	f.DurationVar(&o.time, "time", time.Second, "`TIME` of each run")
-	run.List(f, &o.sweep, "sweep", defaultSweep, "`SETTINGS` of corosync to try with each transport, as in corosync-TRANSPORT+SETTINGS", func(text string) (string, error) {
-		_, err := parseSystem(candidate(transports[0], text))
-		return text, err
-	})
 	f.DurationVar(&o.sweeps, "sweep-time", time.Second, "`TIME` of each run of a sweep")
 }
 
@@ -117,47 +116,36 @@ func (o *options) Check() error {
 		}
 	}
 	switch {
+	case o.nodes < 1 || o.nodes > run.MaxMembers:
+		return fmt.Errorf("-nodes %d: want 1 to %d", o.nodes, run.MaxMembers)
 	case o.clients < clientsPerGroup:
 		return fmt.Errorf("-clients %d: want at least %d", o.clients, clientsPerGroup)
-	case min(o.pairs, o.runs, o.groups) < 1 || min(o.time, o.sweeps) <= 0 || o.warm < 0:
+	case min(o.pairs, o.runs, o.groups) < 1 || min(o.time, o.sweeps) <= 0:
 		return errors.New("numbers and times must be positive")
 	}
 	return nil
 }
 
-// candidate is corosync with one setting of a sweep.
-func candidate(transport, setting string) string {
-	if setting == "default" {
-		return corosync + "-" + transport
-	}
-	return corosync + "-" + transport + "+" + setting
-}
-
-func (o *options) Measure(ctx context.Context, rb *run.Bench) (run.Result, error) {
+func (o *options) Measure(ctx context.Context, rb *run.Bench) ([]run.Table, error) {
 	if slices.Contains(o.parts, pairsPart) && os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces need root, on Linux")
 	}
-	b := &bench{Bench: rb, o: o, r: result{Origin: rb.Origin}, once: (*duel).once}
-	return b.end(ctx, b.all(ctx))
+	b := &bench{Bench: rb, o: o, once: (*duel).once}
+	b.all(ctx)
+	return b.r.tables(), b.r.err()
 }
 
-// all measures the selected parts.
-func (b *bench) all(ctx context.Context) error {
+// all measures the selected parts, until ctx ends.
+func (b *bench) all(ctx context.Context) {
 	for _, part := range b.o.parts {
 		if part == pairsPart {
-			if err := b.comparePairs(ctx); err != nil {
-				return err
-			}
+			b.comparePairs(ctx)
 			continue
 		}
-		for round := range b.o.runs {
-			err := b.failed(ctx, b.runPart(ctx, part, round), fmt.Sprintf("%s, run %d", part, round+1))
-			if err != nil {
-				return err
-			}
+		for round := 0; round < b.o.runs && ctx.Err() == nil; round++ {
+			b.noteFailure(ctx, b.runPart(ctx, part, round), fmt.Sprintf("%s, run %d", part, round+1))
 		}
 	}
-	return nil
 }
 
 // runPart has one run of a part that measures Evensong alone.
@@ -168,36 +156,7 @@ func (b *bench) runPart(ctx context.Context, part string, round int) error {
 	case startPart:
 		return b.measureRings(ctx, round, ringRows[:1])
 	case groupsPart:
-		return b.measureGroups(ctx)
+		return b.WithCluster(func(c *run.Cluster) error { return b.measureGroups(ctx, c) })
 	}
-	return b.measureClients(ctx)
-}
-
-func (b *bench) comparePairs(ctx context.Context) error {
-	o := b.o
-	for _, n := range o.nodes {
-		for _, against := range o.against {
-			for _, what := range o.what {
-				if err := b.compare(ctx, what, against, n); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// end returns the complete comparisons after all has returned err.
-func (b *bench) end(ctx context.Context, err error) (run.Result, error) {
-	b.r.Interrupted = err != nil && ctx.Err() != nil
-	if err != nil && (!b.r.Interrupted || b.r.empty()) {
-		return nil, err
-	}
-	if err == nil && len(b.r.Failed) > 0 {
-		err = fmt.Errorf("%d measurements failed", len(b.r.Failed))
-	}
-	for _, problem := range b.r.Problems {
-		err = errors.Join(err, errors.New(problem))
-	}
-	return &b.r, err
+	return b.WithCluster(func(c *run.Cluster) error { return b.measureClients(ctx, c) })
 }

@@ -6,7 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"strings"
 	"time"
 
 	"evensong/bench/run"
@@ -15,13 +15,10 @@ import (
 // bench is one run of this program.
 type bench struct {
 	*run.Bench
-	o       *options
-	r       result
-	started int // clusters
+	o *options
+	r result
 	// once measures a side of a duel once. Tests replace the method of this name.
 	once func(d *duel, ctx context.Context, side int, way string, bytes int) (sample, error)
-
-	bests map[[2]int]system // of the sweeps, by nodes and bytes
 }
 
 // sample has the figures of one run of one system. Times are in microseconds. Zero means not measured.
@@ -64,56 +61,54 @@ var figures = map[string][]struct {
 // errNothing means that a run was too short for this busy machine.
 var errNothing = errors.New("nothing of its own was delivered")
 
-// tries limits the attempts of each run, each with new daemons.
-const tries = 3
-
-// compare measures two systems on n nodes.
-func (b *bench) compare(ctx context.Context, what, against system, n int) error {
-	if against.name != corosync {
-		return b.compareSizes(ctx, what, against, n, b.o.bytes)
-	}
-	if err := b.sweep(ctx, n); err != nil {
-		return err
-	}
-	// Sizes that have the same best share its daemons.
-	done := map[string]bool{}
-	for _, bytes := range b.o.bytes {
-		best := b.bests[[2]int{n, bytes}]
-		if best.text == "" {
-			err := errors.New("sweep: no settings of corosync work; see the notes above")
-			if err := b.failed(ctx, err, fmt.Sprintf("%s : %s, %d nodes, %d bytes", what.text, against.text, n, bytes)); err != nil {
-				return err
-			}
-			continue
+// comparePairs compares each system of -what with each one of -against.
+func (b *bench) comparePairs(ctx context.Context) {
+	for _, against := range b.o.against {
+		opponent := func(int) system { return against }
+		if against.name == corosync {
+			bests := b.sweep(ctx)
+			opponent = func(bytes int) system { return bests[bytes] }
 		}
-		if done[best.text] {
-			continue
-		}
-		done[best.text] = true
-		var sizes []int
-		for _, other := range b.o.bytes {
-			if b.bests[[2]int{n, other}].text == best.text {
-				sizes = append(sizes, other)
-			}
-		}
-		if err := b.compareSizes(ctx, what, best, n, sizes); err != nil {
-			return err
+		for _, what := range b.o.what {
+			b.compareSizes(ctx, what, opponent)
 		}
 	}
-	return nil
 }
+
+// compareSizes measures the sizes one after the other. The daemons keep running until the opponent changes.
+func (b *bench) compareSizes(ctx context.Context, what system, opponent func(bytes int) system) {
+	d := &duel{b: b}
+	defer d.stop()
+	for _, bytes := range b.o.bytes {
+		if ctx.Err() != nil {
+			return
+		}
+		against := opponent(bytes)
+		if against.text != d.systems[1].text {
+			d.stop()
+		}
+		d.systems = [2]system{what, against}
+		if against.text == "" {
+			d.systems[1].text = corosync
+			b.noteFailure(ctx, errNoSettings, fmt.Sprintf("%v, %d bytes", d, bytes))
+			continue
+		}
+		b.noteFailure(ctx, d.compare(ctx, bytes), fmt.Sprintf("%v, %d bytes", d, bytes))
+	}
+}
+
+var errNoSettings = errors.New("sweep: no settings of corosync work; see the notes above")
 
 // duel is two systems that have turns.
 type duel struct {
 	b        *bench
 	systems  [2]system
-	nodes    int
 	clusters [2]*cluster
 }
 
 // String names both systems, with their nodes.
 func (d *duel) String() string {
-	return fmt.Sprintf("%s : %s, %d nodes", d.systems[0].text, d.systems[1].text, d.nodes)
+	return fmt.Sprintf("%s : %s, %d nodes", d.systems[0].text, d.systems[1].text, d.b.o.nodes)
 }
 
 // start starts the systems that do not run.
@@ -122,9 +117,9 @@ func (d *duel) start(ctx context.Context) error {
 		if d.clusters[i] != nil {
 			continue
 		}
-		d.b.Say("starting %s on %d nodes", s.text, d.nodes)
+		d.b.Say("starting %s on %d nodes", s.text, d.b.o.nodes)
 		var err error
-		if d.clusters[i], err = d.b.start(ctx, s, d.nodes); err != nil {
+		if d.clusters[i], err = d.b.start(ctx, s); err != nil {
 			return err
 		}
 	}
@@ -138,103 +133,60 @@ func (d *duel) stop() {
 	}
 }
 
-// compareSizes measures sizes one after the other.
-func (b *bench) compareSizes(ctx context.Context, what, against system, n int, sizes []int) error {
-	d := &duel{b: b, systems: [2]system{what, against}, nodes: n}
-	defer d.stop()
-	for _, bytes := range sizes {
-		err := d.compare(ctx, bytes)
-		if err := b.failed(ctx, err, fmt.Sprintf("%v, %d bytes", d, bytes)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// failed notes a comparison that ended with an error, so that the others continue. It returns the error of ctx.
-func (b *bench) failed(ctx context.Context, err error, what string) error {
+// noteFailure records a measurement that ended with an error, so that the others continue.
+func (b *bench) noteFailure(ctx context.Context, err error, what string) {
 	if err != nil && ctx.Err() == nil {
 		b.Note("%v", err)
-		b.r.Failed = append(b.r.Failed, what)
+		b.r.failed = append(b.r.failed, []string{what})
 	}
-	return ctx.Err()
 }
 
 // compare measures one size.
 func (d *duel) compare(ctx context.Context, bytes int) error {
 	b := d.b
 	for _, way := range b.o.measures {
-		rows := make([]row, len(figures[way]))
-		for i := range rows {
-			d.label(&rows[i], bytes, figures[way][i].name)
-		}
+		var samples [2][]sample
 		for i, side := range run.Turns(b.o.pairs, 2) {
 			b.Say("%v, %d bytes, %s, pair %d of %d", d, bytes, way, i+1, b.o.pairs)
 			s, err := b.once(d, ctx, side, way, bytes)
 			if err != nil {
-				if ctx.Err() != nil { // the pairs before this one are complete
-					b.keep(rows, i)
-				}
 				return err
 			}
-			for k, f := range figures[way] {
-				list := []*[]float64{&rows[k].First, &rows[k].Second}[side]
-				*list = append(*list, f.of(s))
-			}
+			samples[side] = append(samples[side], s)
 			if s.lost > 0.01 {
 				b.Note("%s lost %.0f %% of its messages", d.systems[side].text, 100*s.lost)
 			}
 		}
-		b.keep(rows, b.o.pairs)
+		for _, f := range figures[way] {
+			var first, second []float64
+			for i := range b.o.pairs {
+				first = append(first, f.of(samples[0][i]))
+				second = append(second, f.of(samples[1][i]))
+			}
+			label := []string{fmt.Sprint(b.o.nodes), fmt.Sprint(bytes), d.systems[0].text, d.systems[1].text, f.name}
+			b.r.addPairs(label, first, second)
+		}
 	}
 	return nil
 }
 
-// keep adds the figures of complete pairs to the result.
-func (b *bench) keep(rows []row, complete int) {
-	if complete == 0 {
-		return
-	}
-	for _, r := range rows {
-		r.First, r.Second = r.First[:complete], r.Second[:complete]
-		if slices.Max(r.First) == 0 || slices.Max(r.Second) == 0 {
-			continue // raw sockets have no daemons
-		}
-		if complete < b.o.pairs {
-			r.Wanted = b.o.pairs
-		}
-		r.ratio()
-		b.r.Rows = append(b.r.Rows, r)
-	}
-}
-
-// label says what a row is about.
-func (d *duel) label(r *row, bytes int, figure string) {
-	r.Nodes, r.Bytes, r.What, r.Against, r.Figure = d.nodes, bytes, d.systems[0].text, d.systems[1].text, figure
-}
-
 // once runs one side. It tries again with new daemons if no message arrived or the membership changed. On a busy
 // machine, a daemon may not run for longer than the token timeout.
-func (d *duel) once(ctx context.Context, side int, way string, bytes int) (sample, error) {
-	for try := 1; ; try++ {
+func (d *duel) once(ctx context.Context, side int, way string, bytes int) (s sample, err error) {
+	mayRepeat := func(err error) bool { return errors.Is(err, run.ErrChanged) || errors.Is(err, errNothing) }
+	err = d.b.Retry(ctx, mayRepeat, func() error {
 		err := d.start(ctx)
-		var s sample
 		if err == nil {
 			s, err = d.b.run(ctx, d.clusters[side], d.systems[side].service, way, bytes, d.b.o.time)
+			err = d.clusters[side].Explain(err)
 		}
 		if err == nil {
-			return s, nil
+			return nil
 		}
-		if c := d.clusters[side]; c != nil {
-			err = run.Explain(err, c.daemons)
-		}
-		err = fmt.Errorf("%s, %d nodes, %d bytes, %s: %w", d.systems[side].text, d.nodes, bytes, way, err)
 		d.stop()
-		if ctx.Err() != nil || try == tries || !errors.Is(err, run.ErrChanged) && !errors.Is(err, errNothing) {
-			return s, err
-		}
-		d.b.Note("once more: %v", err)
-	}
+		return fmt.Errorf("%s, %d nodes, %d bytes, %s: %w", d.systems[side].text, d.b.o.nodes, bytes, way, err)
+	})
+	return s, err
 }
 
 // run measures a cluster once.
@@ -254,7 +206,7 @@ func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes 
 	if _, err := run.Ask(ctx, senders, order); err != nil {
 		return s, err
 	}
-	if err := run.Pause(ctx, b.o.warm); err != nil {
+	if err := run.Pause(ctx, warm); err != nil {
 		return s, err
 	}
 	if way != idle {
@@ -304,50 +256,46 @@ func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes 
 	return s, nil
 }
 
-// sweep finds the best settings of corosync for each size, if any work.
-func (b *bench) sweep(ctx context.Context, n int) error {
-	if b.bests == nil {
-		b.bests = map[[2]int]system{}
-	}
-	rates := map[int]float64{}
-	for _, bytes := range b.o.bytes {
-		if _, ok := b.bests[[2]int{n, bytes}]; ok {
-			return nil
-		}
-	}
-	for _, t := range transports {
-		for _, setting := range b.o.sweep {
-			s, err := parseSystem(candidate(t, setting))
-			if err != nil {
-				return err
-			}
-			if err := b.try(ctx, s, n, rates); ctx.Err() != nil {
-				return ctx.Err()
-			} else if err != nil { // it refuses or does not survive the setting
-				b.Note("sweep: %s on %d nodes: %v", s.text, n, err)
-			}
-		}
-	}
-	return nil
-}
-
-// try measures one candidate of the sweep. rates has the best rate of each size.
-func (b *bench) try(ctx context.Context, s system, n int, rates map[int]float64) error {
-	b.Say("sweep: %s on %d nodes", s.text, n)
-	c, err := b.start(ctx, s, n)
-	defer c.stop()
-	if err != nil {
-		return err
-	}
-	for _, bytes := range b.o.bytes {
-		m, err := b.run(ctx, c, s.service, load, bytes, b.o.sweeps)
+// sweep returns the best settings of corosync for each size, if any work.
+func (b *bench) sweep(ctx context.Context) map[int]system {
+	bests, rates := map[int]system{}, map[int]float64{}
+	try := func(s system) error {
+		b.Say("sweep: %s on %d nodes", s.text, b.o.nodes)
+		c, err := b.start(ctx, s)
 		if err != nil {
 			return err
 		}
-		b.r.Sweep = append(b.r.Sweep, swept{n, bytes, s.text, m.rate})
-		if m.rate > rates[bytes] {
-			rates[bytes], b.bests[[2]int{n, bytes}] = m.rate, s
+		defer c.stop()
+		for _, bytes := range b.o.bytes {
+			m, err := b.run(ctx, c, s.service, load, bytes, b.o.sweeps)
+			if err != nil {
+				return err
+			}
+			b.r.sweep = append(b.r.sweep, []string{fmt.Sprint(b.o.nodes), fmt.Sprint(bytes), s.text, run.Number(m.rate)})
+			if m.rate > rates[bytes] {
+				rates[bytes], bests[bytes] = m.rate, s
+			}
+		}
+		return nil
+	}
+	for _, transport := range transports {
+		for _, settings := range sweepSettings {
+			s := candidate(transport, settings)
+			err := try(s)
+			if ctx.Err() != nil {
+				return bests
+			}
+			if err != nil { // it refuses or does not survive the settings
+				b.Note("sweep: %s on %d nodes: %v", s.text, b.o.nodes, err)
+			}
 		}
 	}
-	return nil
+	return bests
+}
+
+// candidate is corosync with some settings of totem.
+func candidate(transport string, settings []string) system {
+	name := corosync + "-" + transport
+	text := strings.Join(append([]string{name}, settings...), "+")
+	return system{text: text, name: name, service: "agreed", options: settings}
 }

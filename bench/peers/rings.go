@@ -85,7 +85,7 @@ func (r *ring) configure(ctx context.Context) error {
 	key, file := filepath.Join(r.dir, "key"), filepath.Join(r.dir, "spread.conf")
 	conf := fmt.Sprintf("ClusterKeyFile = %q\nSpread_Segment unicast:%d {\n", key, port)
 	for i := range r.size {
-		d := r.bench.NewDaemon(program, r.dir, fmt.Sprintf("d%03d", i+1), i)
+		d := run.NewDaemon(program, r.dir, fmt.Sprintf("d%03d", i+1), i)
 		d.Args = append(d.Args, "-c", file)
 		r.daemons = append(r.daemons, d)
 		conf += fmt.Sprintf("    %s 127.%d.%d.%d\n", d.Name, 1+os.Getpid()/256%250, os.Getpid()%256, i+1)

@@ -41,8 +41,6 @@ var ringRows = []ringRow{
 	{"view after a hang, ms", (*ring).hang},
 }
 
-func millis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
-
 // form starts all daemons, and chooses the victim. That is the representative in the first run, and the other runs
 // spread their victims over the ring.
 func (r *ring) form(ctx context.Context) (float64, error) {
@@ -54,7 +52,7 @@ func (r *ring) form(ctx context.Context) (float64, error) {
 	}
 	installed, representative, err := r.awaitRing(ctx)
 	r.victim = (representative + r.round*(r.size-1)/max(1, r.bench.o.runs-1)) % r.size
-	return millis(installed.Sub(begin)), err
+	return run.Milliseconds(installed.Sub(begin)), err
 }
 
 func (r *ring) idle(ctx context.Context) (float64, error) {
@@ -116,7 +114,7 @@ func (r *ring) lone(ctx context.Context, act func(begin time.Time) (end time.Tim
 		if err != nil {
 			return 0, err
 		}
-		times = append(times, millis(end.Sub(begin)))
+		times = append(times, run.Milliseconds(end.Sub(begin)))
 	}
 	return run.Median(times), nil
 }
@@ -152,8 +150,8 @@ func (r *ring) fault(ctx context.Context, signal syscall.Signal) (float64, error
 	end, err := r.group.awaitView(ctx)
 	if split := r.group.takeSplit(); split != "" {
 		r.bench.Note("%s", split)
-		r.bench.r.Problems = append(r.bench.r.Problems,
-			fmt.Sprintf("a healthy one of %d daemons was left out after %s got the signal %q", r.size, d.Name, signal))
+		r.bench.r.problems = append(r.bench.r.problems,
+			fmt.Errorf("a healthy one of %d daemons was left out after %s got the signal %q", r.size, d.Name, signal))
 	}
-	return millis(end.Sub(begin)), err
+	return run.Milliseconds(end.Sub(begin)), err
 }

@@ -55,88 +55,58 @@ func parseSystem(text string) (system, error) {
 		return s, fmt.Errorf("%s: want one of %s", text, strings.Join(names(), ", "))
 	}
 	for _, w := range words[1:] {
-		var err error
+		key, value, _ := strings.Cut(w, "=")
 		switch {
-		case s.name == evensong:
-			err = s.option(w)
-		case strings.HasPrefix(s.name, corosync+"-") && strings.Contains(w, "="):
-			s.options = append(s.options, w)
+		case s.name == evensong && run.Services[w] != 0:
+			s.service = w
+		case s.name == evensong && key == "binary":
+			s.binary = value
+		case s.name == evensong && key == "loss":
+			s.loss = value
+			if v, err := strconv.ParseFloat(value, 64); err != nil || !(v >= 0 && v < 1) {
+				return s, fmt.Errorf("%s: %s: want a share, at least 0 and below 1", text, w)
+			}
 		default:
-			err = errNoOption
-		}
-		if errors.Is(err, errNoOption) {
 			return s, fmt.Errorf("%s: %s has no option %q", text, s.name, w)
-		}
-		if err != nil {
-			return s, fmt.Errorf("%s: %w", text, err)
 		}
 	}
 	return s, nil
 }
 
-var errNoOption = errors.New("unknown option")
-
-// option adds an option of Evensong.
-func (s *system) option(w string) error {
-	key, value, _ := strings.Cut(w, "=")
-	switch {
-	case run.Services[w] != 0:
-		s.service = w
-	case key == "loss":
-		s.loss = value
-		if v, err := strconv.ParseFloat(value, 64); err != nil || !(v >= 0 && v < 1) {
-			return fmt.Errorf("%s: want a share, at least 0 and below 1", w)
-		}
-	case key == "binary":
-		s.binary = value
-	default:
-		return errNoOption
-	}
-	return nil
-}
-
 // cluster is a system that runs: its network, its daemons, and the members that send and receive.
 type cluster struct {
+	*run.Cluster
 	net              *testcluster.Network
-	dir              string
 	daemons, members []*run.Child
 }
 
-func address(i int) string { return testcluster.Address(i) }
-
-// starts is how often another system may fail to start. corosync with large windows and packets sometimes fails an
-// assertion of its own while its first members connect. Evensong has one chance.
-const starts = 3
-
-// start starts a system on n nodes, and waits until all members are connected.
-func (b *bench) start(ctx context.Context, s system, n int) (*cluster, error) {
-	for try := 1; ; try++ {
-		c, err := b.startOnce(ctx, s, n)
-		if err == nil {
-			return c, nil
+// start starts a system, and waits until all members are connected. Evensong has one chance. corosync with large
+// windows and packets sometimes fails an assertion of its own while its first members connect.
+func (b *bench) start(ctx context.Context, s system) (started *cluster, err error) {
+	err = b.Retry(ctx, func(error) bool { return s.name != evensong }, func() (err error) {
+		c := &cluster{}
+		c.Cluster, err = b.NewCluster()
+		if err != nil {
+			return err
 		}
-		err = fmt.Errorf("start %s: %w", s.text, run.Explain(err, c.daemons))
-		c.stop()
-		if ctx.Err() != nil || try == starts || s.name == evensong {
-			return nil, err
+		err = b.startNodes(ctx, c, s, b.o.nodes)
+		if err != nil {
+			defer c.stop()
+			return fmt.Errorf("start %s: %w", s.text, c.Explain(err))
 		}
-		b.Note("once more: %v", err)
-	}
+		started = c
+		return nil
+	})
+	return started, err
 }
 
-func (b *bench) startOnce(ctx context.Context, s system, n int) (c *cluster, err error) {
-	b.started++
-	name := fmt.Sprint(b.started)
-	c = &cluster{dir: filepath.Join(b.Dir, name)}
-	if err := os.MkdirAll(c.dir, 0o755); err != nil {
-		return c, err
-	}
+func (b *bench) startNodes(ctx context.Context, c *cluster, s system, n int) (err error) {
 	c.net, err = testcluster.NewNetwork(n)
 	if err == nil {
 		err = c.net.Connect()
 	}
 	if err != nil {
-		return c, err
+		return err
 	}
 	switch {
 	case s.name == evensong:
@@ -149,7 +119,7 @@ func (b *bench) startOnce(ctx context.Context, s system, n int) (c *cluster, err
 	if err == nil {
 		_, err = run.Ask(ctx, c.members, "")
 	}
-	return c, err
+	return err
 }
 
 // stop ends members, then daemons, and removes the network.
@@ -158,13 +128,13 @@ func (c *cluster) stop() {
 		return
 	}
 	run.Stop(c.members)
-	run.Stop(c.daemons)
+	c.Stop()
 	c.net.Remove()
 }
 
 // daemon starts a daemon on node i.
-func (b *bench) daemon(c *cluster, i int, env []string, args ...string) error {
-	d, err := b.Start(c.dir, fmt.Sprint("daemon", i+1), env, c.net.In(i, args...)...)
+func (c *cluster) daemon(i int, env []string, args ...string) error {
+	d, err := c.StartProgram("daemon", env, c.net.In(i, args...)...)
 	if err == nil {
 		c.daemons = append(c.daemons, d)
 	}
@@ -172,8 +142,8 @@ func (b *bench) daemon(c *cluster, i int, env []string, args ...string) error {
 }
 
 // member starts a member. It has one thread for Go code, as members in C do, because many processes share the machine.
-func (b *bench) member(c *cluster, args ...string) error {
-	m, err := b.Start(c.dir, fmt.Sprint("member", len(c.members)+1), []string{"GOMAXPROCS=1"}, args...)
+func (c *cluster) member(args ...string) error {
+	m, err := c.StartProgram("member", []string{"GOMAXPROCS=1"}, args...)
 	if err == nil {
 		c.members = append(c.members, m)
 	}
@@ -191,22 +161,23 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 	}
 	conf := "Spread_Segment " + segment + " {\n"
 	for i := range n {
-		conf += fmt.Sprintf("    d%d %s\n", i+1, address(i))
+		conf += fmt.Sprintf("    d%d %s\n", i+1, testcluster.Address(i))
 	}
-	file := filepath.Join(c.dir, "spread.conf")
+	file := filepath.Join(c.Dir, "spread.conf")
 	if err := os.WriteFile(file, []byte(conf+"}\n"), 0o644); err != nil {
 		return err
 	}
-	socket := func(i int) string { return filepath.Join(c.dir, fmt.Sprintf("%d.s", i+1)) }
+	socket := func(i int) string { return filepath.Join(c.Dir, fmt.Sprintf("%d.s", i+1)) }
 	for i := range n {
-		args := []string{cmp.Or(s.binary, program), "serve", "-n", fmt.Sprint("d", i+1), "-c", file, "--unix-socket", socket(i),
-			"--bind", address(i), "--admin-socket", "none", "--log-level", "warn"}
-		if err := b.daemon(c, i, []string{"EVENSONG_LOSS=" + s.loss}, args...); err != nil {
+		args := []string{cmp.Or(s.binary, program), "serve", "-n", fmt.Sprint("d", i+1), "-c", file,
+			"--unix-socket", socket(i), "--bind", testcluster.Address(i),
+			"--admin-socket", "none", "--log-level", "warn"}
+		if err := c.daemon(i, []string{"EVENSONG_LOSS=" + s.loss}, args...); err != nil {
 			return err
 		}
 	}
 	for i := range n {
-		if err := b.member(c, run.Self(), "member", "unix:"+socket(i), fmt.Sprint(i), fmt.Sprint(n)); err != nil {
+		if err := c.member(run.Self(), "member", "unix:"+socket(i), fmt.Sprint(i), fmt.Sprint(n)); err != nil {
 			return err
 		}
 	}
@@ -219,13 +190,13 @@ func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) 
 		return err
 	}
 	for i := range n {
-		file := filepath.Join(c.dir, fmt.Sprintf("corosync%d.conf", i+1))
+		file := filepath.Join(c.Dir, fmt.Sprintf("corosync%d.conf", i+1))
 		if err := os.WriteFile(file, []byte(corosyncConf(s, i, n)), 0o644); err != nil {
 			return err
 		}
 		// Each has directories of its own in memory for files that all would write.
 		script := "for d in /run /dev/shm /var/lib/corosync; do mount -t tmpfs tmpfs $d || exit; done; exec corosync -f -c " + file
-		if err := b.daemon(c, i, nil, "sh", "-c", script); err != nil {
+		if err := c.daemon(i, nil, "sh", "-c", script); err != nil {
 			return err
 		}
 	}
@@ -242,7 +213,7 @@ func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) 
 				return err
 			}
 		}
-		err := b.member(c, "nsenter", "-t", fmt.Sprint(d.PID()), "-m", "-n", member, fmt.Sprint(i), fmt.Sprint(n))
+		err := c.member("nsenter", "-t", fmt.Sprint(d.PID()), "-m", "-n", member, fmt.Sprint(i), fmt.Sprint(n))
 		if err != nil {
 			return err
 		}
@@ -261,11 +232,13 @@ func corosyncConf(s system, i, n int) string {
 		fmt.Fprintf(&t, "    %s: %s\n", k, v)
 	}
 	if transport == "udp" {
-		fmt.Fprintf(&t, "    interface {\n        linknumber: 0\n        bindnetaddr: %s\n        mcastaddr: 239.192.8.1\n        mcastport: 5405\n    }\n", address(i))
+		fmt.Fprintf(&t, "    interface {\n        linknumber: 0\n        bindnetaddr: %s\n", testcluster.Address(i))
+		t.WriteString("        mcastaddr: 239.192.8.1\n        mcastport: 5405\n    }\n")
 	}
 	var nodes strings.Builder
 	for k := range n {
-		fmt.Fprintf(&nodes, "    node {\n        nodeid: %d\n        name: n%[1]d\n        ring0_addr: %s\n    }\n", k+1, address(k))
+		fmt.Fprintf(&nodes, "    node {\n        nodeid: %d\n        name: n%[1]d\n        ring0_addr: %s\n    }\n",
+			k+1, testcluster.Address(k))
 	}
 	return fmt.Sprintf("totem {\n%s}\nnodelist {\n%s}\n", t.String(), nodes.String()) +
 		"logging {\n    to_stderr: yes\n    to_syslog: no\n    to_logfile: no\n}\nsystem {\n    sched_rr: no\n}\n"
@@ -279,9 +252,9 @@ func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error
 	for i := range n {
 		args := []string{member, strings.TrimPrefix(s.name, "raw-"), "239.192.9.1", "7000", fmt.Sprint(i)}
 		for k := range n {
-			args = append(args, address(k))
+			args = append(args, testcluster.Address(k))
 		}
-		err = b.member(c, c.net.In(i, args...)...)
+		err = c.member(c.net.In(i, args...)...)
 		if err != nil {
 			return err
 		}

@@ -4,7 +4,6 @@ package run
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,11 +11,12 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"evensong/internal/testing/testcluster"
 )
@@ -44,9 +44,9 @@ func Self() string {
 	return path
 }
 
-// Start runs a command with its log in dir. Its environment is that of this process, without variables that would
+// start runs a command with its log in dir. Its environment is that of this process, without variables that would
 // configure a daemon, and env.
-func (b *Bench) Start(dir, name string, env []string, args ...string) (*Child, error) {
+func start(dir, name string, env []string, args ...string) (*Child, error) {
 	cmd := testcluster.Command(args, env...)
 	out, childOut, err := os.Pipe() // Wait would close a StdoutPipe, and lose unread lines
 	if err != nil {
@@ -77,10 +77,8 @@ func (b *Bench) Start(dir, name string, env []string, args ...string) (*Child, e
 
 // Ask writes a command, unless it is empty, and returns the next line of the child.
 func (c *Child) Ask(ctx context.Context, command string) (string, error) {
-	if command != "" {
-		if err := c.Tell(command); err != nil {
-			return "", err
-		}
+	if err := c.Tell(command); err != nil {
+		return "", err
 	}
 	timer := time.NewTimer(answerTime)
 	defer timer.Stop()
@@ -97,8 +95,11 @@ func (c *Child) Ask(ctx context.Context, command string) (string, error) {
 	}
 }
 
-// Tell writes a command.
+// Tell writes a command, unless it is empty.
 func (c *Child) Tell(command string) error {
+	if command == "" {
+		return nil
+	}
 	if _, err := io.WriteString(c.in, command+"\n"); err != nil {
 		return c.Problem(err.Error())
 	}
@@ -107,11 +108,9 @@ func (c *Child) Tell(command string) error {
 
 // Ask writes a command to all children, unless it is empty. Then it returns the next line of each.
 func Ask(ctx context.Context, children []*Child, command string) ([]string, error) {
-	if command != "" {
-		for _, c := range children {
-			if err := c.Tell(command); err != nil {
-				return nil, err
-			}
+	for _, c := range children {
+		if err := c.Tell(command); err != nil {
+			return nil, err
 		}
 	}
 	var answers []string
@@ -211,20 +210,13 @@ func (c *Child) lastLine() string {
 	return c.Name + ": " + text[strings.LastIndexByte(text, '\n')+1:]
 }
 
-// clockTick is the unit of times in /proc/PID/stat. Linux has 100 of them per second on all systems that Go supports.
-const clockTick = 10 * time.Millisecond
-
-// CPU is the user and system time of some processes since their start. It is zero without /proc.
+// CPU is the user and system time of some processes since their start. It needs Linux.
 func CPU[P process](list []P) (sum time.Duration) {
 	for _, p := range list {
-		b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.PID()))
-		// The name in parentheses may contain anything. The fields after it begin with number 3.
-		fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-		if len(fields) >= 13 {
-			user, _ := strconv.ParseInt(fields[11], 10, 64)
-			system, _ := strconv.ParseInt(fields[12], 10, 64)
-			sum += time.Duration(user+system) * clockTick
-		}
+		var t unix.Timespec
+		// The clock is the one that clock_getcpuclockid returns. A process that has ended fails the load.
+		_ = unix.ClockGettime(int32(^p.PID()<<3|2), &t)
+		sum += time.Duration(t.Nano())
 	}
 	return sum
 }

@@ -13,24 +13,34 @@ import (
 	"evensong/internal/admin/api"
 )
 
-// Cluster has the processes of one measurement of replicated data.
+// Cluster has the processes of one measurement. After an error it must still be stopped.
 type Cluster struct {
+	Dir      string // has the logs, sockets and state directories
 	Daemons  []*Daemon
 	Programs []*Child // all other processes
 
 	bench *Bench
-	dir   string // has the logs of the programs
+}
+
+// WithCluster calls use with a new cluster, and then stops it. An error has the last line of each log.
+func (b *Bench) WithCluster(use func(*Cluster) error) error {
+	c, err := b.NewCluster()
+	if err != nil {
+		return err
+	}
+	defer c.Stop()
+	return c.Explain(use(c))
 }
 
 // NewCluster returns a cluster without processes.
 func (b *Bench) NewCluster() (*Cluster, error) {
 	dir, err := os.MkdirTemp(b.Dir, "")
-	return &Cluster{bench: b, dir: dir}, err
+	return &Cluster{bench: b, Dir: dir}, err
 }
 
-// StartVoters starts n daemons that all vote, and waits until updates take effect. [Bench.Ring] explains edit.
-func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edit func(d *Daemon)) (err error) {
-	c.Daemons, err = c.bench.Ring(ctx, n, func(d *Daemon) {
+// StartVoters starts n daemons that all vote, and waits until updates take effect. [Cluster.StartRing] explains edit.
+func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edit func(d *Daemon)) error {
+	err := c.StartRing(ctx, n, func(d *Daemon) {
 		d.Args = append(d.Args, "--data-durability", durability)
 		for i := range n {
 			d.Args = append(d.Args, "--data-voters", fmt.Sprint("d", i+1))
@@ -47,7 +57,7 @@ func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edi
 
 // AwaitComplete waits until all daemons say that updates take effect, and that all voters have all updates.
 func (c *Cluster) AwaitComplete(ctx context.Context) error {
-	return Await(ctx, c.Daemons, func(s *api.Status) string {
+	return c.await(ctx, func(s *api.Status) string {
 		if !s.Data.Commits {
 			return "updates wait: " + s.Data.Reason
 		}
@@ -64,9 +74,9 @@ func (c *Cluster) AwaitComplete(ctx context.Context) error {
 	})
 }
 
-// StartProgram runs a command until the cluster stops.
-func (c *Cluster) StartProgram(name string, args ...string) (*Child, error) {
-	p, err := c.bench.Start(c.dir, fmt.Sprintf("%s-%d", name, len(c.Programs)), nil, args...)
+// StartProgram runs a command until the cluster stops. env adds to its environment.
+func (c *Cluster) StartProgram(name string, env []string, args ...string) (*Child, error) {
+	p, err := start(c.Dir, fmt.Sprintf("%s-%d", name, len(c.Programs)), env, args...)
 	if err == nil {
 		c.Programs = append(c.Programs, p)
 	}
@@ -80,9 +90,7 @@ func (c *Cluster) Explain(err error) error { return Explain(Explain(err, c.Progr
 func (c *Cluster) Stop() {
 	Stop(c.Programs)
 	Stop(c.Daemons)
-	for _, d := range c.Daemons {
-		_ = os.RemoveAll(d.dir) // Main tries again
-	}
+	_ = os.RemoveAll(c.Dir) // Main tries again
 }
 
 // Answer is the life of a program. It prints "ready", then answers each command with a line, until its input ends.

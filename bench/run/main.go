@@ -20,8 +20,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/term"
-
 	"evensong/internal/cli"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
@@ -33,8 +31,8 @@ type Program interface {
 	Flags(f *flag.FlagSet)
 	// Check validates the flags.
 	Check() error
-	// Measure returns the figures. After an error, it returns the complete ones, or nil.
-	Measure(ctx context.Context, b *Bench) (Result, error)
+	// Measure returns the tables. After an error, they have the complete figures.
+	Measure(ctx context.Context, b *Bench) ([]Table, error)
 }
 
 // A Role is a part that a child process plays. The child is the same program, and its first argument is the role's
@@ -47,12 +45,11 @@ type Role struct {
 
 // Bench is one run of a program.
 type Bench struct {
-	Progress
-	Dir    string // for files of this run; Main removes it
-	Origin Origin
+	Log   io.Writer // for progress and notes
+	Quiet bool
+	Dir   string // for files of this run; Main removes it
 
 	output, binary string
-	rings          int         // started so far
 	ports          []io.Closer // the reservations last until the program ends
 }
 
@@ -62,7 +59,7 @@ func Main(name string, p Program, roles map[string]Role) {
 	if len(os.Args) > 1 && roles[os.Args[1]].Run != nil {
 		os.Exit(play(name, roles[os.Args[1]]))
 	}
-	b := &Bench{}
+	b := &Bench{Log: os.Stderr}
 	if err := b.Parse(p, os.Args[1:], os.Stderr); errors.Is(err, flag.ErrHelp) {
 		return
 	} else if err != nil {
@@ -99,7 +96,7 @@ func (b *Bench) Parse(p Program, args []string, stderr io.Writer) error {
 	f.SetOutput(stderr)
 	f.StringVar(&b.output, "o", "text", "output: text or markdown")
 	f.StringVar(&b.binary, "binary", "", "evensong program to measure (default: built from this checkout)")
-	f.BoolVar(&b.Off, "quiet", false, "no progress")
+	f.BoolVar(&b.Quiet, "quiet", false, "no progress")
 	p.Flags(f)
 	if err := f.Parse(args); err != nil {
 		return err
@@ -120,15 +117,14 @@ func (b *Bench) run(p Program, name string) (err error) {
 		return err
 	}
 	defer os.RemoveAll(b.Dir)
-	b.W, b.terminal = os.Stderr, term.IsTerminal(int(os.Stderr.Fd()))
-	b.Origin = from(ctx, name)
-	r, err := p.Measure(ctx, b)
-	b.done()
+	o := from(ctx, name)
+	tables, err := p.Measure(ctx, b)
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
-	if r != nil {
-		err = errors.Join(Write(os.Stdout, b.output, r), err)
+	if len(tables) > 0 {
+		_, writeErr := io.WriteString(os.Stdout, o.report(b.output, tables))
+		err = errors.Join(writeErr, err)
 	}
 	return err
 }
@@ -155,41 +151,26 @@ func (b *Bench) Port() (int, error) {
 
 // List declares a flag with values between commas. parse reads one of them.
 func List[T any](f *flag.FlagSet, to *[]T, name, value, usage string, parse func(string) (T, error)) {
-	l := &list{set: func(text string) error {
-		var all []T
+	set := func(text string) error {
+		*to = nil
 		seen := map[string]bool{}
 		for part := range strings.SplitSeq(text, ",") {
 			v, err := parse(part)
 			if err != nil {
 				return err
 			}
-			if key := fmt.Sprint(v); seen[key] {
+			if seen[fmt.Sprint(v)] {
 				return fmt.Errorf("%s is there twice", part)
-			} else {
-				seen[key] = true
 			}
-			all = append(all, v)
+			seen[fmt.Sprint(v)] = true
+			*to = append(*to, v)
 		}
-		*to = all
 		return nil
-	}}
-	if err := l.Set(value); err != nil {
+	}
+	if err := set(value); err != nil {
 		panic("run: flag -" + name + ": " + err.Error())
 	}
-	f.Var(l, name, usage)
-}
-
-// list implements [flag.Value].
-type list struct {
-	text string
-	set  func(string) error
-}
-
-func (l *list) String() string { return l.text }
-
-func (l *list) Set(text string) error {
-	l.text = text
-	return l.set(text)
+	f.Func(name, usage+" (default "+value+")", set)
 }
 
 // Between parses a number for List.
@@ -224,6 +205,21 @@ func Turns(rounds, sides int) iter.Seq2[int, int] {
 				}
 			}
 		}
+	}
+}
+
+// Attempts bounds the tries of a measurement. An election or a missed token on a busy machine must not cost a run.
+const Attempts = 3
+
+// Retry repeats a measurement after each error that mayRepeat accepts, and reports these errors. Nil accepts all.
+func (b *Bench) Retry(ctx context.Context, mayRepeat func(error) bool, measure func() error) error {
+	for attempt := 1; ; attempt++ {
+		err := measure()
+		isLast := attempt == Attempts || ctx.Err() != nil
+		if err == nil || isLast || (mayRepeat != nil && !mayRepeat(err)) {
+			return err
+		}
+		b.Note("repeating with new clusters: %v", err)
 	}
 }
 

@@ -21,8 +21,8 @@ func (p *program) Flags(f *flag.FlagSet) {
 	List(f, &p.numbers, "n", "1,2", "", Between(1, 9))
 	List(f, &p.words, "w", "a", "", OneOf("a", "b"))
 }
-func (p *program) Check() error                                    { return nil }
-func (p *program) Measure(context.Context, *Bench) (Result, error) { return nil, nil }
+func (p *program) Check() error                                     { return nil }
+func (p *program) Measure(context.Context, *Bench) ([]Table, error) { return nil, nil }
 
 func TestParse(t *testing.T) {
 	for _, c := range []struct {

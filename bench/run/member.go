@@ -234,9 +234,7 @@ var Services = map[string]client.Service{"agreed": client.Agreed, "safe": client
 // EvensongMember is the role of a member that is a client of a daemon. The arguments are the daemon's address, and
 // those of Member.
 var EvensongMember = Role{3, func(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
-	conn, err := Dial(func() (*client.Conn, error) {
-		return client.Dial(ctx, args[0], client.WithName("c"+args[1]), client.WithPooledMessages())
-	})
+	conn, err := dialStarting(ctx, args[0], "c"+args[1])
 	if err != nil {
 		return err
 	}
@@ -254,10 +252,10 @@ var EvensongMember = Role{3, func(ctx context.Context, args []string, in io.Read
 	return Member(ctx, link, args[1:], in, out)
 }}
 
-// Dial calls dial until a server that is starting accepts clients.
-func Dial[C any](dial func() (C, error)) (C, error) {
+// dialStarting waits until a daemon that is starting accepts clients.
+func dialStarting(ctx context.Context, address, name string) (*client.Conn, error) {
 	for try := 0; ; try++ {
-		conn, err := dial()
+		conn, err := client.Dial(ctx, address, client.WithName(name), client.WithPooledMessages())
 		if err == nil || try == 100 {
 			return conn, err
 		}

@@ -5,27 +5,26 @@ package run
 import (
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
+	"text/tabwriter"
 	"time"
 
 	"evensong/internal/cli/bench"
 	"evensong/internal/cli/timing"
 )
 
-// Origin says where figures come from. A result embeds it as its first field.
-type Origin struct {
-	Machine string
-	Commit  string
-	Options string // the command that repeats the measurement
-	Time    time.Time
+// origin says where figures come from.
+type origin struct {
+	machine, commit string
+	command         string // repeats the measurement
+	time            time.Time
 }
 
-func from(ctx context.Context, name string) Origin {
+func from(ctx context.Context, name string) origin {
 	command := "go run -C bench ./" + name
 	for _, arg := range os.Args[1:] {
 		if strings.ContainsAny(arg, " \"'$\\") {
@@ -33,7 +32,7 @@ func from(ctx context.Context, name string) Origin {
 		}
 		command += " " + arg
 	}
-	return Origin{bench.ThisMachine().String(), commit(ctx), command, time.Now().UTC().Truncate(time.Second)}
+	return origin{bench.ThisMachine().String(), commit(ctx), command, time.Now().UTC()}
 }
 
 // commit is that of the checkout, with a plus if files have changed. Without git, it is empty.
@@ -50,66 +49,46 @@ func commit(ctx context.Context) string {
 	return id
 }
 
-// Result is what a program measured.
-type Result interface {
-	Markdown() string
-	Text() string // for a terminal
-}
-
-// Write writes r as "markdown" or "text".
-func Write(w io.Writer, format string, r Result) error {
-	text := r.Text
-	if format == "markdown" {
-		text = r.Markdown
-	}
-	_, err := io.WriteString(w, text())
-	return err
-}
-
 // Table has a row of titles, then rows with as many cells.
 type Table [][]string
 
-// InMarkdown returns the origin and the tables.
-func (o *Origin) InMarkdown(tables ...Table) string {
+// Markdown returns the table in the form of the manual.
+func (t Table) Markdown() string {
 	var b strings.Builder
-	line := func(cells []string) { fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | ")) }
-	fmt.Fprintf(&b, "Machine: %s. Commit %s, %s. Command:\n\n    %s\n\n", o.Machine, o.Commit, o.Time.Format(time.DateOnly), o.Options)
-	for i, t := range tables {
-		if i > 0 {
-			b.WriteString("\n")
-		}
-		line(t[0])
-		line(slices.Repeat([]string{"---"}, len(t[0])))
-		for _, cells := range t[1:] {
-			line(cells)
-		}
+	rule := slices.Repeat([]string{"---"}, len(t[0]))
+	for _, cells := range slices.Concat(t[:1], Table{rule}, t[1:]) {
+		fmt.Fprintf(&b, "| %s |\n", strings.Join(cells, " | "))
 	}
 	return b.String()
 }
 
-// InText returns the origin and the tables.
-func (o *Origin) InText(tables ...Table) string {
+// text returns the table for a terminal.
+func (t Table) text() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s; commit %s\n\n", o.Machine, o.Commit)
-	for i, t := range tables {
-		if i > 0 {
-			b.WriteString("\n")
-		}
-		width := make([]int, len(t[0]))
-		for _, cells := range t {
-			for i, c := range cells {
-				width[i] = max(width[i], len([]rune(c)))
-			}
-		}
-		for _, cells := range t {
-			for i, c := range cells {
-				fmt.Fprintf(&b, "%-*s  ", width[i], c)
-			}
-			b.WriteString("\n")
-		}
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	for _, cells := range t {
+		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
+	_ = w.Flush() // a Builder does not fail
 	return b.String()
 }
+
+// report returns the origin and the tables as "markdown" or "text".
+func (o origin) report(format string, tables []Table) string {
+	text, render := fmt.Sprintf("%s; commit %s\n", o.machine, o.commit), Table.text
+	if format == "markdown" {
+		render = Table.Markdown
+		text = fmt.Sprintf("Machine: %s. Commit %s, %s. Command:\n\n    %s\n",
+			o.machine, o.commit, o.time.Format(time.DateOnly), o.command)
+	}
+	for _, t := range tables {
+		text += "\n" + render(t)
+	}
+	return text
+}
+
+// Milliseconds converts a time for a table.
+func Milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
 // Median is the middle value, or the mean of the two in the middle.
 func Median(values []float64) float64 { return timing.Describe(values).Median }
@@ -140,36 +119,12 @@ func Number(v float64) string {
 	return s
 }
 
-// Progress is one line that changes on a terminal, and new lines elsewhere.
-type Progress struct {
-	W        io.Writer
-	Off      bool
-	terminal bool
-	open     bool
-}
-
-// Say shows a step.
-func (p *Progress) Say(format string, a ...any) {
-	switch {
-	case p.Off:
-	case p.terminal:
-		fmt.Fprintf(p.W, "\r\x1b[K"+format, a...)
-		p.open = true
-	default:
-		fmt.Fprintf(p.W, format+"\n", a...)
+// Say shows a step, unless the run is quiet.
+func (b *Bench) Say(format string, a ...any) {
+	if !b.Quiet {
+		b.Note(format, a...)
 	}
 }
 
-// Note prints a line that stays, also without progress.
-func (p *Progress) Note(format string, a ...any) {
-	p.done()
-	fmt.Fprintf(p.W, format+"\n", a...)
-}
-
-// done clears the line.
-func (p *Progress) done() {
-	if p.open {
-		fmt.Fprint(p.W, "\r\x1b[K")
-		p.open = false
-	}
-}
+// Note prints a line, also in a quiet run.
+func (b *Bench) Note(format string, a ...any) { fmt.Fprintf(b.Log, format+"\n", a...) }

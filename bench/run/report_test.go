@@ -4,21 +4,13 @@ package run
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 )
 
-// sample is a result of two tables.
-type sample struct{ Origin }
-
-var sampleTables = []Table{{{"figure", "value"}, {"größer", "1"}}, {{"n"}, {"1 000"}, {"20"}}}
-
-func (s *sample) Markdown() string { return s.InMarkdown(sampleTables...) + "\nend\n" }
-func (s *sample) Text() string     { return s.InText(sampleTables...) + "\nend\n" }
-
-func TestWrite(t *testing.T) {
-	s := sample{Origin{Machine: "m", Commit: "c", Options: "go run -a", Time: time.Unix(0, 0).UTC()}}
+func TestReport(t *testing.T) {
+	o := origin{machine: "m", commit: "c", command: "go run -a", time: time.Unix(0, 0).UTC()}
+	tables := []Table{{{"figure", "value"}, {"größer", "1"}}, {{"n"}, {"1 000"}, {"20"}}}
 	for format, want := range map[string]string{
 		"markdown": `Machine: m. Commit c, 1970-01-01. Command:
 
@@ -32,27 +24,19 @@ func TestWrite(t *testing.T) {
 | --- |
 | 1 000 |
 | 20 |
-
-end
 `,
 		"text": `m; commit c
 
-figure  value$
-größer  1    $
+figure  value
+größer  1
 
-n    $
-1 000$
-20   $
-
-end
+n
+1 000
+20
 `,
 	} {
-		var b strings.Builder
-		if err := Write(&b, format, &s); err != nil {
-			t.Fatal(err)
-		}
-		if want = strings.ReplaceAll(want, "$", "  "); b.String() != want { // a cell ends with two spaces
-			t.Errorf("%s: got\n%s\nwant\n%s", format, b.String(), want)
+		if got := o.report(format, tables); got != want {
+			t.Errorf("%s: got\n%s\nwant\n%s", format, got, want)
 		}
 	}
 }

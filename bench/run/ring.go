@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"time"
 
@@ -32,72 +31,54 @@ type Daemon struct {
 	Args      []string
 	Admin     *admin.Client
 
-	bench  *Bench
 	dir    string
 	starts int
 }
 
 // NewDaemon returns a daemon that has its files in dir. Its command has no addresses.
-func (b *Bench) NewDaemon(program, dir, name string, index int) *Daemon {
+func NewDaemon(program, dir, name string, index int) *Daemon {
 	args, files := testcluster.Serve(program, name, filepath.Join(dir, name))
-	return &Daemon{Name: name, Index: index, Unix: files.Socket, Args: args, bench: b, dir: dir,
+	return &Daemon{Name: name, Index: index, Unix: files.Socket, Args: args, dir: dir,
 		StateDir: files.StateDir, Admin: admin.NewClient("unix:"+files.Admin, admin.DialOptions{})}
 }
 
-// Ring starts n daemons on loopback, named d1, d2 and so on, and waits until they are connected. edit, unless it is
-// nil, may change the command and the address TCP of each.
-func (b *Bench) Ring(ctx context.Context, n int, edit func(d *Daemon)) (ring []*Daemon, err error) {
-	program, err := b.Binary(ctx)
+// StartRing starts n daemons on loopback, named d1, d2 and so on, and waits until they are connected. edit, unless it
+// is nil, may change the command and the address TCP of each.
+func (c *Cluster) StartRing(ctx context.Context, n int, edit func(d *Daemon)) error {
+	program, err := c.bench.Binary(ctx)
 	if err != nil {
-		return nil, err
-	}
-	b.rings++
-	dir := filepath.Join(b.Dir, strconv.Itoa(b.rings))
-	if err := os.Mkdir(dir, 0o755); err != nil {
-		return nil, err
+		return err
 	}
 	for i := range n {
-		port, err := b.Port()
+		port, err := c.bench.Port()
 		if err != nil {
-			return nil, err
+			return err
 		}
-		d := b.NewDaemon(program, dir, fmt.Sprint("d", i+1), i)
+		d := NewDaemon(program, c.Dir, fmt.Sprint("d", i+1), i)
 		d.TCP = fmt.Sprint("127.0.0.1:", port)
-		d.Args = append(d.Args, "--cluster", fmt.Sprintf("bench-%d-%d", os.Getpid(), b.rings), "--log-level", "warn")
+		d.Args = append(d.Args, "--cluster", "bench-"+filepath.Base(c.Dir), "--log-level", "warn")
 		if edit != nil {
 			edit(d)
 		}
-		ring = append(ring, d)
+		c.Daemons = append(c.Daemons, d)
 	}
-	defer func() {
-		if err != nil {
-			err = Explain(err, ring)
-			Stop(ring)
-			ring = nil
-		}
-	}()
-	for _, d := range ring {
+	for _, d := range c.Daemons {
 		d.Args = append(d.Args, "--bind", d.TCP, "--listen", d.TCP)
-		for _, peer := range ring {
+		for _, peer := range c.Daemons {
 			if peer != d {
 				d.Args = append(d.Args, "--peer", peer.Name+"="+peer.TCP)
 			}
 		}
 		if err := d.Start(); err != nil {
-			return ring, err
+			return err
 		}
 	}
-	return ring, Await(ctx, ring, Connected(n))
-}
-
-// Connected is a condition for Await: the daemon is ready, in a membership of n daemons.
-func Connected(n int) func(*api.Status) string {
-	return func(s *api.Status) string {
+	return c.await(ctx, func(s *api.Status) string {
 		if !s.Ready || len(s.Members) != n {
 			return fmt.Sprintf("connected to %d of %d daemons", len(s.Members), n)
 		}
 		return ""
-	}
+	})
 }
 
 // Start starts a daemon that has ended.
@@ -107,7 +88,7 @@ func (d *Daemon) Start() (err error) {
 	if err != nil {
 		return err
 	}
-	d.Child, err = d.bench.Start(d.dir, fmt.Sprintf("%s-%d", d.Name, d.starts), nil, d.Args...)
+	d.Child, err = start(d.dir, fmt.Sprintf("%s-%d", d.Name, d.starts), nil, d.Args...)
 	return err
 }
 
@@ -131,9 +112,9 @@ func (d *Daemon) Await(ctx context.Context, missing func(*api.Status) string) (s
 	}
 }
 
-// Await waits for a state of all daemons.
-func Await(ctx context.Context, ring []*Daemon, missing func(*api.Status) string) error {
-	for _, d := range ring {
+// await waits for a state of all daemons.
+func (c *Cluster) await(ctx context.Context, missing func(*api.Status) string) error {
+	for _, d := range c.Daemons {
 		if _, err := d.Await(ctx, missing); err != nil {
 			return err
 		}
