@@ -249,13 +249,14 @@ func TestTransactLostSession(t *testing.T) {
 		}
 		c.Change(func() { c.Advice = "start daemon b" })
 		synctest.Wait()
-		read := func(tx *Tx) error { m.In(tx).Get("n"); return nil }
+		read := func(tx *Tx) error { _, _ = m.In(tx).Get("n"); return nil }
 		for _, f := range []func(*Tx) error{up, read} {
 			if err := s.Transact(ctx, f); !errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) {
 				t.Error(err)
 			}
 		}
-		if err := s.Transact(ctx, func(*Tx) error { return errFunds }); err != errFunds { // it has read nothing
+		err := s.Transact(ctx, func(*Tx) error { return errFunds }) // it has read nothing
+		if err != errFunds {                                        //nolint:errorlint // it is not wrapped
 			t.Error(err)
 		}
 		c.Change(func() { c.Outage = false })
@@ -270,7 +271,7 @@ func TestTransactWaitsForCopies(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s, ctx := c.open(), t.Context()
 		m := openInts(t, s, "m")
-		m.Put(ctx, "n", 1)
+		c.Check(m.Put(ctx, "n", 1))
 		c.Set(func() { c.Daemons[0].Down = true })
 		c.Cut(0)
 		synctest.Wait()
