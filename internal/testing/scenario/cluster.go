@@ -20,6 +20,7 @@ import (
 
 // Start starts separate daemons from one configuration file, and returns when they accept updates.
 func (s *Scenario) Start(names ...string) {
+	s.Require(len(s.Hosts) == 0, "TEST", "call Start only once")
 	s.Note("start %q", names)
 	for _, name := range names {
 		s.addHost(name)
@@ -40,13 +41,15 @@ func (s *Scenario) addHost(name string) *rig.Host {
 
 // Host returns the host with a name.
 func (s *Scenario) Host(name string) *rig.Host {
-	return s.Hosts[slices.IndexFunc(s.Hosts, func(h *rig.Host) bool { return h.Name == name })]
+	i := slices.IndexFunc(s.Hosts, func(h *rig.Host) bool { return h.Name == name })
+	s.Require(i >= 0, "TEST", "there is no host %q", name)
+	return s.Hosts[i]
 }
 
 // Dir returns the volume of a host. For a separate daemon, it is the state directory.
 func (s *Scenario) Dir(h *rig.Host) string { return s.dirs[h] }
 
-// Wipe cuts the power of a host's daemon, and gives it an empty volume.
+// Wipe cuts the power of a host's daemon, and gives it an empty volume. StartDaemon or Heal starts it again.
 func (s *Scenario) Wipe(h *rig.Host) {
 	s.Note("wipe the daemon %s", h.Name)
 	h.CutPower()
@@ -118,7 +121,7 @@ func (s *Scenario) AwaitDaemons(what string, holds func(*node.Machine) bool) {
 			h.Ask(func(m *node.Machine, _ time.Duration) { isMet = holds(m) })
 			return !isMet
 		})
-	}), "DAEMONS", "the test has waited in vain until %s", what)
+	}), "DAEMONS", "the test has waited in vain until all daemons run, and %s", what)
 }
 
 // Settle waits until each running daemon has a ring with the others in its part of the network, and has decided whether

@@ -3,7 +3,9 @@
 package scenario
 
 import (
+	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/internal/sim/network"
@@ -40,7 +42,7 @@ const (
 	Partitions Kinds = 1 << iota
 	Crashes          // of daemons and whole hosts
 	Delays           // pauses, loss and slow disks
-	Programs         // they stop, die and restart
+	Programs         // they stop, die and restart. This needs all three functions of Workload
 	Own              // see Workload.Faults
 	repairs          // Storm adds them
 	All        = Partitions | Crashes | Delays | Programs | Own
@@ -48,6 +50,9 @@ const (
 
 // table returns the faults of some kinds.
 func (s *Scenario) table(kinds Kinds) (faults []Fault) {
+	if s.StartPrograms == nil || s.StopPrograms == nil || s.KillPrograms == nil {
+		kinds &^= Programs
+	}
 	for _, group := range []struct {
 		kind   Kinds
 		faults []Fault
@@ -90,14 +95,15 @@ func (s *Scenario) Strike(kinds Kinds) {
 	for _, f := range s.table(kinds) {
 		lots = append(lots, slices.Repeat([]Fault{f}, f.Weight)...)
 	}
+	s.Require(len(lots) > 0 && len(s.Hosts) > 0, "TEST", "no fault can strike; call Start, and check the kinds")
 	f, h := lots[s.Rand.IntN(len(lots))], s.Hosts[s.Rand.IntN(len(s.Hosts))]
-	s.Note("fault at %s: %s", h.Name, f.Name)
+	s.Note("%s; the chosen host is %s", f.Name, h.Name)
 	s.Count(f.Name)
 	f.Strike(h)
 }
 
 // Storm injects faults that overlap, and repairs between them. Some follow each other within a round trip, and others
-// after seconds.
+// after seconds. Repairs count among the faults. A storm can stop all work, so demand progress after Heal.
 func (s *Scenario) Storm(faults int, kinds Kinds) {
 	for range faults {
 		s.Strike(kinds | repairs)
@@ -132,11 +138,11 @@ func (s *Scenario) Partition(alone ...*rig.Host) {
 		part := slices.Index(alone, h) + 1
 		h.SetPart(part)
 		if part > 0 {
-			names = append(names, h.Name)
+			names = append(names, h.Name+" is cut off")
 			s.Count("partition")
 		}
 	}
-	s.Note("the hosts that are cut off: %q", names)
+	s.Note("%s", cmp.Or(strings.Join(names, ", "), "the network is whole"))
 }
 
 // Crash kills the daemon of a host.

@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -90,16 +91,23 @@ func Play(t *testing.T, cfg Config, story func(*Scenario), violated func(*testin
 		var cancel context.CancelFunc
 		s.ctx, cancel = context.WithCancel(context.Background())
 		defer func() {
-			if v := recover(); v != nil && v != any(errOver) {
-				panic(v)
-			}
 			s.conclude(violated)
 			cancel()
 			s.endPrograms()
 			s.work.Wait()
 		}()
-		story(s)
+		s.play(func() { story(s) })
 	})
+}
+
+// play runs a part of the story until a violation ends it. A panic is a violation, so that the test prints its seed.
+func (s *Scenario) play(part func()) {
+	defer func() {
+		if v := recover(); v != nil && v != any(errOver) {
+			s.Violate("PANIC", "%v\n%s", v, debug.Stack())
+		}
+	}()
+	part()
 }
 
 func (s *Scenario) conclude(violated func(*testing.T, error)) {
@@ -114,7 +122,9 @@ func (s *Scenario) conclude(violated func(*testing.T, error)) {
 }
 
 // Go runs a part of the workload. Its context ends with the story, and the scenario waits for it.
-func (s *Scenario) Go(work func(ctx context.Context)) { s.work.Go(func() { work(s.ctx) }) }
+func (s *Scenario) Go(work func(ctx context.Context)) {
+	s.work.Go(func() { s.play(func() { work(s.ctx) }) })
+}
 
 // UpTo returns a random time below a limit.
 func (s *Scenario) UpTo(limit time.Duration) time.Duration {
