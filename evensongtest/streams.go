@@ -32,7 +32,7 @@ func (c *Cluster) Streams(daemon string, port int) replicated.Streams {
 	}
 	address := net.JoinHostPort(daemon, strconv.Itoa(port))
 	c.t.Errorf("streams at %s: %v", address, err)
-	return refusedStreams{address, err}
+	return refusedStreams{network.Addr{Kind: "tcp", Text: address}, err}
 }
 
 func (c *Cluster) listen(daemon string, number int) (*network.Listener, error) {
@@ -56,11 +56,11 @@ func (c *Cluster) listen(daemon string, number int) (*network.Listener, error) {
 
 // refusedStreams are [replicated.Streams] whose calls fail.
 type refusedStreams struct {
-	address string
-	why     error
+	addr network.Addr
+	why  error
 }
 
-func (s refusedStreams) Addr() net.Addr                                 { return network.Addr{Kind: "tcp", Text: s.address} }
+func (s refusedStreams) Addr() net.Addr                                 { return s.addr }
 func (s refusedStreams) Accept() (net.Conn, error)                      { return nil, s.why }
 func (s refusedStreams) Dial(context.Context, string) (net.Conn, error) { return nil, s.why }
 func (s refusedStreams) Close() error                                   { return nil }
