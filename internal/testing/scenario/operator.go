@@ -78,8 +78,11 @@ func (o *operator) takeNext(isOmitted map[string]bool) bool {
 	pause := o.UpTo([]time.Duration{time.Second, 5 * time.Second, 25 * time.Second}[o.Rand.IntN(3)])
 	if len(o.running()) < len(o.members) {
 		pause += 15 * time.Second
-	} else if o.sinceRepair = nil; (o.backup == nil || o.Rand.IntN(4) > 0) && !o.backUp() {
-		return false
+	} else {
+		o.sinceRepair = nil
+		if (o.backup == nil || o.Rand.IntN(4) > 0) && !o.backUp() {
+			return false
+		}
 	}
 	time.Sleep(pause)
 	var lots []step

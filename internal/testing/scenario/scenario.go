@@ -4,10 +4,10 @@
 // log, the waits, a store for state machines on disk, and an operator. A feature adds a workload and a checker.
 // CONTRIBUTING.md has an example.
 //
-//	scenario.go  the run, its violations and waits    cluster.go  the daemons, and programs' connections
-//	faults.go    the table of faults                  store.go    a store that loses unsynced commits
-//	operator*.go the operator, its tasks and incidents  member.go   the embedded members that it operates
-//	ledger.go    the checker of acknowledged operations
+//	scenario.go   the run, its violations and waits      cluster.go  the daemons, and programs' connections
+//	faults.go     the table of faults                    store.go    a store that loses unsynced commits
+//	operator*.go  the operator, its tasks and incidents  member.go   the embedded members that it operates
+//	ledger.go     the checker of acknowledged operations
 package scenario
 
 import (
