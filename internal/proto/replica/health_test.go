@@ -86,9 +86,9 @@ func TestLoneVoter(t *testing.T) {
 
 // An operator continues with the rest of a damaged log, because there is no other one.
 func TestRecoverDamaged(t *testing.T) {
-	r, a, b, c := orderedVoters(t)
+	r, a, b, _ := orderedVoters(t)
 	r.update(a)
-	a, b, c = restarted(a, Damaged), New(b.cfg, &DurableState{Health: Damaged}), replicaOf("c", 3)
+	a, b, c := restarted(a, Damaged), New(b.cfg, &DurableState{Health: Damaged}), replicaOf("c", 3)
 	r.form(a, b, c)
 	if copies := c.Copies(); c.State() != StateWaiting || !copies[0].Newest || copies[1].Health != Damaged {
 		t.Fatalf("c is %v, with the copies %+v", c.State(), copies)

@@ -136,10 +136,10 @@ func TestLoneDaemonMeetsCluster(t *testing.T) {
 // The new host of a voter has run alone under the voter's name.
 func TestLoneDaemonReplacesVoter(t *testing.T) {
 	for _, used := range []bool{false, true} {
-		r, a, b, c := orderedVoters(t)
+		r, a, b, _ := orderedVoters(t)
 		r.update(a)
 		name := a.Epoch()
-		c = r.alone("c", 4, used)
+		c := r.alone("c", 4, used)
 		c.SetVoters(a.cfg.Voters, &Effects{})
 		r.form(a, b, c)
 		r.allVote(true)
