@@ -34,7 +34,10 @@ class TestSearch(unittest.TestCase):
     def test_other_cluster(self) -> None:
         """A learned address with another cluster name must have the space's data, also in a forked child."""
         learned = "evensong://" + DAEMONS[0]
-        with evensong.Space(DAEMONS[0]) as space, space._engine.mutex:
+        space = evensong.Space(DAEMONS[0])
+        self.addCleanup(space.close)
+        space.add("searches")  # afterwards, the space knows which data it has
+        with space._engine.mutex:
             parent = space._engine
             parent._learn(DAEMONS[0], {"b": [learned, DAEMONS[0]]})
             parent._connect(learned).close()
