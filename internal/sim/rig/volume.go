@@ -3,7 +3,6 @@
 package rig
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -131,7 +130,7 @@ type file struct {
 	volume   *volume
 	real     wal.File
 	pending  []pendingWrite // since the last sync
-	unsynced int            // their bytes, without the filler that pads a block
+	unsynced int            // their bytes, without the filler of WriteAt
 }
 
 type pendingWrite struct {
@@ -146,7 +145,6 @@ func (f *file) write(b []byte, write func([]byte) (int, error)) (n int, err erro
 			return syscall.ENOSPC
 		}
 		n, b = len(b), slices.Clone(b)
-		f.unsynced += len(bytes.TrimRight(b, string(b[max(n-1, 0):])))
 		f.pending = append(f.pending, pendingWrite{b, write})
 		return nil
 	})
@@ -162,7 +160,11 @@ func (f *file) flush() (err error) {
 	return err
 }
 
-func (f *file) Write(b []byte) (int, error) { return f.write(b, f.real.Write) }
+func (f *file) Write(b []byte) (int, error) {
+	n, err := f.write(b, f.real.Write)
+	f.volume.host.Locked(func() { f.unsynced += n })
+	return n, err
+}
 
 func (f *file) WriteAt(b []byte, at int64) (int, error) {
 	return f.write(b, func(b []byte) (int, error) { return f.real.WriteAt(b, at) })
