@@ -75,7 +75,7 @@ func TestRooms(t *testing.T) {
 					m := next[*client.Message](t, c)
 					k := int(m.Type)
 					if !bytes.Equal(m.Data, numberedBody(k, got[k], size)) {
-						t.Fatalf("what came as message %d of client %d is not what was sent", got[k], k)
+						t.Fatalf("message %d of client %d differs from the sent one", got[k], k)
 					}
 					got[k]++
 				}
