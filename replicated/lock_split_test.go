@@ -12,10 +12,12 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // Programs share keys, while others come, go and lose their daemons. No two work on a key at the same time.
 func TestSplit(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	inCluster(t, 3, func(t *testing.T, c *cluster) {
 		var mu sync.Mutex // guards all that follows
 		r := rand.New(rand.NewPCG(1, 0))

@@ -14,13 +14,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
 // Several programs update the same objects, while sessions end, daemons lag, drop updates and repeat old ones. Each
 // acknowledged update is there once, and no copy goes back.
 func TestOnce(t *testing.T) {
-	for seed := range testseed.Of(t, 10, 60) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 4, 10), 60) {
 		synctest.Test(t, func(t *testing.T) { testOnce(t, seed) })
 	}
 }
@@ -157,7 +158,7 @@ func testOnce(t *testing.T, seed uint64) {
 // Programs move money between accounts, while the daemons have faults. The sum is right at every moment, in every copy.
 // Another map has what each account owes, and agrees with it. Each transfer happens once.
 func TestBank(t *testing.T) {
-	for seed := range testseed.Of(t, 6, 60) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 6), 60) {
 		synctest.Test(t, func(t *testing.T) { testBank(t, seed) })
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"context"
 	"encoding/json"
 	"io/fs"
+	"iter"
 	"net"
 	"net/http"
 	"net/netip"
@@ -27,6 +28,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
@@ -41,10 +43,17 @@ type archive struct {
 	record
 }
 
-// each runs a subtest in virtual time for each archive.
-func each(t *testing.T, test func(*testing.T, *archive)) {
+// sample is the share of the archives that a plain go test opens: one in so many.
+const sample = 5
+
+func zips(t *testing.T) []string {
 	paths, err := filepath.Glob("testdata/*.zip")
 	check(t, err)
+	return paths
+}
+
+// each runs a subtest in virtual time for each of some archives.
+func each(t *testing.T, paths iter.Seq2[int, string], test func(*testing.T, *archive)) {
 	for _, path := range paths {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".zip"), func(t *testing.T) {
 			t.Parallel()
@@ -72,7 +81,7 @@ func TestEachReleaseHasArchive(t *testing.T) {
 
 // All voters give the release's answers: after the raise of the rules, after a restart, and after a state transfer.
 func TestDirectories(t *testing.T) {
-	each(t, func(t *testing.T, a *archive) {
+	each(t, testlong.Cases(t, sample, zips(t)), func(t *testing.T, a *archive) {
 		c := a.unpack(t)
 		c.start("ac") // the log of a is the longest, so its last entry commits
 		c.wantRecord("without b", "ac", uncommitted)
@@ -92,7 +101,7 @@ func TestDirectories(t *testing.T) {
 
 // Without voter a, the data continues without its last entry.
 func TestUncommittedEntryIsCut(t *testing.T) {
-	each(t, func(t *testing.T, a *archive) {
+	each(t, testlong.Cases(t, sample, zips(t)), func(t *testing.T, a *archive) {
 		c := a.unpack(t)
 		c.start("bc")
 		c.wantRecord("without a", "c", "")
@@ -103,7 +112,7 @@ func TestUncommittedEntryIsCut(t *testing.T) {
 
 // A new cluster gives the release's answers after it has imported an export. An import gives new versions.
 func TestExports(t *testing.T) {
-	each(t, func(t *testing.T, a *archive) {
+	each(t, testlong.Cases(t, sample, zips(t)), func(t *testing.T, a *archive) {
 		files, err := fs.ReadDir(a, "exports")
 		check(t, err)
 		for _, file := range files {
@@ -117,7 +126,7 @@ func TestExports(t *testing.T) {
 
 // This source exports a stopped voter's directory, as "data export --dir" does.
 func TestExportOfDirectory(t *testing.T) {
-	each(t, func(t *testing.T, a *archive) {
+	each(t, testlong.Cases(t, sample, zips(t)), func(t *testing.T, a *archive) {
 		dir, err := backup.OpenDirectory(filepath.Join(a.unpack(t).dir, "b"), false)
 		check(t, err)
 		defer dir.Close()
