@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"evensong/evensongtest"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -106,6 +107,7 @@ func (s *tally) Restore(r io.Reader) error {
 
 // The store keeps the rules of a DiskMachine.
 func TestTally(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	evensongtest.CheckDiskMachine(t, evensongtest.DiskStore[*tally]{
 		Open: openTally,
 		Read: func(s *tally) (any, error) { return s.state().Counts, nil },

@@ -266,6 +266,7 @@ func shortStallRows() (rows []flappingRow) {
 
 // TestStallsBeforeMergesAreNoFailures: a change without a timeout follows each short stall.
 func TestStallsBeforeMergesAreNoFailures(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	mergesRow.judgeRate(t, 1, 20)
 }
 
@@ -311,6 +312,7 @@ func TestCommonPausesKeepNoDaemonOut(t *testing.T) {
 // TestQuickVerdictsAreBounded: a daemon stays out if roll calls exclude it several times a second. It returns for a
 // program that uses groups.
 func TestQuickVerdictsAreBounded(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	verdictsRow.judgeRate(t, 1, 20)
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"evensong/evensongtest"
 	"evensong/internal/shared/statecodec"
+	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
@@ -241,6 +242,7 @@ func TestWhichPutsReplace(t *testing.T) {
 
 // Each tick of the daemons' clock comes between the read and the write of an update, by changing programs.
 func TestUpdatesKeepTheEnd(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, ttl := range []time.Duration{300 * time.Millisecond, 7100 * time.Millisecond} {
 		eachWay(t, func(t *testing.T, k *keepTest[tableHome]) {
 			k.cluster.SetDelay("a", "b", 20*time.Millisecond)

@@ -10,12 +10,13 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
 // A program can close its space at any moment. Then all of its calls end soon, also if the daemons have failed.
 func TestCloseAtAnyMoment(t *testing.T) {
-	for seed := range testseed.Of(t, 3, 30) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 3), 30) {
 		inCluster(t, 3, func(t *testing.T, c *cluster) {
 			c.SetDelay(10 * time.Millisecond)
 			calm := c.Disturb(seed)

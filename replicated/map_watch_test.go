@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -74,7 +75,7 @@ func TestWatch(t *testing.T) {
 // One program changes a map while sessions end and daemons lag. The loops of other programs receive the changes in
 // their order, and end with the same map.
 func TestWatchWithFaults(t *testing.T) {
-	for seed := range testseed.Of(t, 4, 20) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 4), 20) {
 		inCluster(t, 3, func(t *testing.T, c *cluster) {
 			c.SetDelay(10 * time.Millisecond)
 			writer := c.open()

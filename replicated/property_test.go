@@ -290,7 +290,7 @@ func sumOf(all map[string]int) (sum int) {
 // Programs put keys and delete prefixes through copies with different prefixes, while the daemons have faults. Each
 // copy of a program shows its updates at once, and only keys with its prefix.
 func TestPrefixCopies(t *testing.T) {
-	for seed := range testseed.Of(t, 6, 60) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 6), 60) {
 		inCluster(t, 3, func(t *testing.T, c *cluster) {
 			c.SetDelay(10 * time.Millisecond)
 			var work sync.WaitGroup

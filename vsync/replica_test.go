@@ -14,6 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/testing/scenario"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/vsync"
 )
@@ -258,6 +259,7 @@ func TestBacklogIsBounded(t *testing.T) {
 
 // A receiver stalls with all chunks in its queue, or with a part of them. It must not block the next member.
 func TestStalledReceiver(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, size := range []int{0, 1 << 20} {
 		inWorld(t, distant, func(w *world) {
 			w.paddingBytes = size

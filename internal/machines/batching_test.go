@@ -18,6 +18,7 @@ import (
 	"evensong/client"
 	"evensong/internal/machines"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -242,7 +243,7 @@ func TestBatchAtStoppedCopy(t *testing.T) {
 
 // Many callers, some with short deadlines, work under faults. A program without the option comes and goes.
 func TestBatchFaults(t *testing.T) {
-	for seed := range testseed.Of(t, 3, 20) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 3), 20) {
 		synctest.Test(t, func(t *testing.T) { testBatchFaults(t, seed) })
 	}
 }

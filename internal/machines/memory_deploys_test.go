@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/machines"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -226,7 +227,7 @@ func (f *fleet) roll(r *rand.Rand, programs []process, release int) {
 
 // Rolling deploys and rollbacks under writes stop no copy, and lose no value.
 func TestRollingDeploys(t *testing.T) {
-	for seed := range testseed.Of(t, 2, 20) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 2), 20) {
 		synctest.Test(t, func(t *testing.T) {
 			logged := captureLog(t)
 			r := rand.New(rand.NewPCG(seed, 0))

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/machines"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -83,7 +84,7 @@ func (x *registry) Freeze() func(io.Writer) error {
 
 // Programs that start together get one initial state, also if it is large, or its first writer has crashed.
 func TestOneInitialState(t *testing.T) {
-	for seed := range testseed.Of(t, 6, 60) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 2, 6), 60) {
 		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			c.SetDelay(time.Duration(seed/3%2) * 10 * time.Millisecond)
 			fresh := func() *registry { return &registry{id: rand.Text(), padding: int(min(seed%3, 1)) << 20} }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -223,7 +224,7 @@ func TestMoments(t *testing.T) {
 // TestDemoLock: whatever a visitor does, the page never shows two holders, nor a holder after the end of its lease.
 // When the faults have ended, a program gets the lock.
 func TestDemoLock(t *testing.T) {
-	for seed := range testseed.Of(t, 2, 10) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 2), 10) {
 		w := randomDemo(t, 200+seed, "0data,0lock.ad", 10*time.Second)
 		for _, action := range []string{"heal", "start.abcde", "resume.abcde", "unlock.abcde", "lock.bc"} {
 			if _, err := w.d.Do(action); err != nil {

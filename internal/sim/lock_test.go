@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/replica"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -156,6 +157,7 @@ func runLocks(seed uint64, prepare func(o *office, end time.Duration)) (turns, r
 
 // TestLocks shares a lock in whole clusters with faults.
 func TestLocks(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	var turns, refused atomic.Uint64
 	testseed.Each(t, 2, 10, func(seed uint64) string {
 		n, late, bad := runLocks(seed, func(*office, time.Duration) {})

@@ -9,6 +9,7 @@ import (
 
 	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/replica"
+	"evensong/internal/testing/testlong"
 )
 
 // runExpiryWithFaults runs one schedule with the faults of a profile. It returns how many entries have ended.
@@ -38,5 +39,6 @@ func TestExpiry(t *testing.T) { eachCounting(t, 4, 10, 20, "ended entries", runE
 
 // TestExpiryTimes lets entries and leases end with slow commits, outages and changes of the ticks' sender.
 func TestExpiryTimes(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	eachCounting(t, 10, 300, 20, "ended entries and leases", RunExpiry)
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -19,7 +20,7 @@ func numberedLeaf(key uint32, count int) *leaf {
 // A tree against a slice, while it grows to three levels and shrinks to nothing. Its views never change.
 func TestTree(t *testing.T) {
 	const most = 3 * fanout * fanout / 2
-	for seed := range testseed.Of(t, 2, 20) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 1, 2), 20) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		var got, view tree
 		var want, viewed []*leaf

@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -202,7 +203,7 @@ func (s *lockSite) step(r *rand.Rand, mayBreak bool) {
 
 // A copy shows an entry as the holder exactly if no older one exists, also after breaks, snapshots and new connections.
 func TestBlockers(t *testing.T) {
-	for seed := range testseed.Of(t, 100, 3000) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 33, 100), 3000) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		s := newLockSite(t)
 		for i := range 120 {

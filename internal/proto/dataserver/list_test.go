@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/datajson"
+	"evensong/internal/testing/testlong"
 )
 
 // request sends a request, and returns its answer.
@@ -114,6 +115,7 @@ func TestListSnapshotsAreBounded(t *testing.T) {
 
 // When memory is short, the lists together keep no more replaced entries than one export.
 func TestCostlyLists(t *testing.T) {
+	testlong.Test(t, "large data")
 	w := newWorld(1)
 	w.g.memory = smallMemory
 	for range 4 {

@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // listener is a stream of watchers at a porter.
@@ -154,6 +155,7 @@ func TestWatchIsRefused(t *testing.T) {
 
 // Bounds that are longer than any key select the right keys, and cannot take the memory of all watchers.
 func TestWatchOfLongKeys(t *testing.T) {
+	testlong.Test(t, "large data")
 	s := newListener(t)
 	longest := strings.Repeat("k", data.MaxStoreKey)
 	beyond := longest + strings.Repeat("k", 1<<20)

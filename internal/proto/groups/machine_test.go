@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testlong"
 )
 
 // inState brings d1 of a cluster of d1, d2 to a state; session "a" of d1 is in "g" unless the state is Fresh or
@@ -265,6 +266,7 @@ func TestNames(t *testing.T) {
 
 // A table of 100,000 members in 10,000 groups, and one group of 20,000: joins, an exchange, disconnects.
 func TestLargeTable(t *testing.T) {
+	testlong.Test(t, "large data")
 	me := evs.ProcID{Name: "d", Inc: 1}
 	m := New(Config{Me: me})
 	var fx Effects

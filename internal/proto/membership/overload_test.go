@@ -77,6 +77,7 @@ func TestOverdueToken(t *testing.T) {
 
 // After one daemon has doubled the timers, another one follows only if its delay would exceed them.
 func TestOverdueTokenWithStretchedTimers(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, row := range []struct {
 		delay    time.Duration
 		patient  bool // it stretches the timers of a change, but not the token timeout

@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/proto/admit"
 	"evensong/internal/sim/virtual"
+	"evensong/internal/testing/testlong"
 )
 
 // withoutKey returns the settings of daemons that admit only listed ones.
@@ -110,6 +111,7 @@ func TestOnlyListedDaemonsJoin(t *testing.T) {
 }
 
 func TestRandomListsGiveStableRings(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const daemons = 6
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -193,6 +195,7 @@ func (s *site) keepsName(ring ...int) {
 
 // d02 has the name of d01. Neither d00 nor d01 lists d02 or d03.
 func TestUnlistedDaemonHoldsNoName(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for name, unlisted := range map[string][]setting{
 		"it sends to another member": {{peers: "0"}, {}},
 		"it sends to the holder":     {{peers: "1"}, {}},
@@ -247,6 +250,7 @@ func TestReportsOfListedDaemonOutrankNamesake(t *testing.T) {
 
 // d01 and d02 have one name, and d00 lists both. One of them waits, whether or not they list each other.
 func TestListedNamesakesCompete(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for name, row := range map[string]struct{ member, twin setting }{
 		"only the member lists them": {setting{peers: "123"}, setting{peers: "0"}},
 		"they list each other":       {setting{peers: "123"}, setting{peers: "012"}},

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/buf"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -49,7 +50,7 @@ func (n *naive) written(k int) {
 // writes can end at any byte. The test compares each queue with the reference after every step.
 func TestQueueAgainstNaive(t *testing.T) {
 	const queues = 4
-	for seed := range testseed.Of(t, 10, 40) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 3, 10), 40) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		pool := new(buf.Pool)
 		arena := NewArena(pool)

@@ -35,6 +35,7 @@ import (
 	"evensong/internal/server/listener"
 	"evensong/internal/server/transport"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 )
 
@@ -625,6 +626,7 @@ func descriptors(t *testing.T) int {
 }
 
 func TestManyShortConnectionsLeaveNothingBehind(t *testing.T) {
+	testlong.Test(t, "large data")
 	forEachLoop(t, func(t *testing.T, cfg Config) {
 		m := &echo{farewell: []byte("bye")}
 		h := start(t, cfg, m)

@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -181,7 +182,7 @@ func (h *trial) removeEach() int {
 // right. With all its segments, it is never damaged.
 func TestLostSegments(t *testing.T) {
 	histories, removals := 0, 0
-	for seed := range testseed.Of(t, 200, 20000) {
+	for seed := range testseed.Of(t, testlong.Size[uint64](t, 66, 200), 20000) {
 		h := newTrial(t, seed)
 		for range 2 + h.r.IntN(6) {
 			h.run(openHere, true)

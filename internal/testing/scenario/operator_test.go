@@ -41,6 +41,7 @@ func operate(t *testing.T, seed uint64, seen map[string]int) (found string) {
 
 // TestOperator checks KEPT, SPARED, ONCE and LIVE while an operator follows the manual.
 func TestOperator(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	seen := map[string]int{}
 	for seed := range testseed.Of(t, 1, 500) {
 		operate(t, seed, seen)
