@@ -49,7 +49,7 @@ const (
 	// Sound: the disk shows no sign of a loss.
 	Sound Health = iota
 	// Doubtful: the log ends with an incomplete record. A loss of power leaves one, but so does a disk that has lost
-	// acknowledged updates. A daemon that has lost its ring number reports this, too.
+	// acknowledged updates. A daemon that has lost its ring number, or whose files are copies, reports this, too.
 	Doubtful
 	// Damaged: the disk has lost data. The durable state has the part that could be read, which may be nothing.
 	Damaged

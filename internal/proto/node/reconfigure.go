@@ -40,7 +40,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.Stable, next.StoredRingSeq, next.EtcdPort = was.Stable, was.StoredRingSeq, was.EtcdPort
 	next.DataID, next.DataDurable, next.DataDurableState = was.DataID, was.DataDurable, was.DataDurableState
 	next.Disk = was.Disk
-	next.RingJump = was.RingJump
+	next.RingJump, next.IsCopy = was.RingJump, was.IsCopy
 	next.Join = was.Join
 	next.Slack = was.Slack
 	next.ListedOnly = was.ListedOnly

@@ -19,6 +19,8 @@ func (m *Machine) WhyWaiting() advice.Text {
 	switch {
 	case m.aside:
 		return m.asideText()
+	case m.state == StateWaiting && m.decision.Reason == choice.UntrustedLogs && m.isInDoubtAsCopy():
+		return distrustText(&m.decision, absent.voters, m.cfg.Me)
 	case m.state == StateWaiting:
 		return reasonText(&m.decision, absent)
 	case len(absent.voters) > 0 && !m.IsMajority(m.members):
@@ -81,7 +83,7 @@ func reasonText(d *choice.Decision, absent absentees) advice.Text {
 		return advice.Textf("too few voters have their data, because %s; start each daemon with its own directory and "+
 			"its earlier name. Only if that is impossible, choose a copy: %s", swaps, advice.Recover)
 	case choice.UntrustedLogs:
-		return distrustText(d, absent.voters)
+		return distrustText(d, absent.voters, "")
 	case choice.DifferentVoters:
 		return advice.Textf("the daemons have different lists of voters (%s); start all with %s",
 			listsText(d), advice.SameVoters)
@@ -206,7 +208,8 @@ func (m *Machine) diskFaults(list List) string {
 }
 
 // distrustText names the voters that do not count because of their disks or logs, and says what to do.
-func distrustText(d *choice.Decision, absent []string) advice.Text {
+// A report does not tell the cause of a doubt, so copied names only this daemon, if its own files are copies.
+func distrustText(d *choice.Decision, absent []string, copied string) advice.Text {
 	var causes []string
 	names := d.Unhealthy(Damaged)
 	if len(names) > 0 {
@@ -214,9 +217,13 @@ func distrustText(d *choice.Decision, absent []string) advice.Text {
 			"or a restart after an internal error")
 	}
 	names = d.Unhealthy(Doubtful)
+	if i := slices.Index(names, copied); i >= 0 {
+		names = slices.Delete(names, i, i+1)
+		causes = append(causes, "the files of "+copied+" are copies, as after a restore or a move to another disk")
+	}
 	if len(names) > 0 {
-		causes = append(causes, "the log of "+strings.Join(names, ", ")+" has lost its end, as after a loss of power, "+
-			"or its ring number")
+		causes = append(causes, "the log of "+strings.Join(names, ", ")+" is a restored or moved copy, or has lost its "+
+			"end, as after a loss of power, or its ring number")
 	}
 	if d.Conflict {
 		causes = append(causes, "the daemons have different updates, as after a restored disk")

@@ -32,6 +32,14 @@ func (n RingNumbers) Repaired(lastTerm uint64, unixSeconds int64) RingNumbers {
 	return n
 }
 
+// Distrusted returns the numbers of a daemon whose files are copies. It may have joined later rings, so it must jump.
+func (n RingNumbers) Distrusted() RingNumbers {
+	if n.Jump == UnknownJump {
+		return n
+	}
+	return RingNumbers{Highest: max(n.Highest, n.Jump), Jump: UnknownJump}
+}
+
 // replaceRingNumber returns the target of a jump. The margin covers the rings after the last known one. The clock also
 // covers another daemon's jump, unless that was recent.
 func replaceRingNumber(known uint64, unixSeconds int64) uint64 {
@@ -47,7 +55,7 @@ const (
 	maxRingClock = 1 << 30
 )
 
-// reportedHealth includes the doubt after a jump. The log itself is whole, so a single voter reports no loss.
+// reportedHealth includes the doubt after a jump. A lost number leaves the log whole, so it causes no report of a loss.
 func (m *Machine) reportedHealth() Health {
 	if m.votes && m.cfg.RingJump != 0 && m.lastTerm.Seq <= m.cfg.RingJump {
 		return max(m.health, Doubtful)

@@ -40,6 +40,15 @@ func TestTwoLostRingNumbers(t *testing.T) {
 	}
 }
 
+func TestDistrustedRingNumbers(t *testing.T) {
+	for stored, want := range map[RingNumbers]uint64{{0, 0}: 10, {60, 0}: 60, {0, 50}: 50, {60, UnknownJump}: 60} {
+		got := stored.Distrusted().Repaired(10, 0)
+		if got != (RingNumbers{want + lostRings, want + lostRings}) {
+			t.Errorf("%+v becomes %+v, want a jump from %d", stored, got, want)
+		}
+	}
+}
+
 func TestRepairedRingNumbers(t *testing.T) {
 	const lastTerm = 10
 	for stored, want := range map[RingNumbers]RingNumbers{

@@ -54,6 +54,7 @@ type Change struct {
 	// Dropped has the updates that leave the log, and may be in no other log. The owner must keep them.
 	Dropped []Dropped
 	// Unconfirmed: the durable state was Doubtful, and there is no other voter that could have the lost updates.
+	// Or the files were copies, and too few voters have sound logs to rule out a loss.
 	Unconfirmed bool
 	// Uncompared: the new log may lack committed updates of the old one, but the lineages cannot tell. Usually it has
 	// them all. The owner reports that, and keeps the old log if it has room.

@@ -41,6 +41,9 @@ var (
 		"after a damaged or restored disk, a start alone or without the state directories, or an operator's choice"}
 	UnconfirmedCopy = CopyKind{DataDir + ".unconfirmed-", "the only voter has dropped an incomplete record at the end " +
 		"of its log. After a loss of power that is harmless, but a damaged disk may have lost acknowledged updates"}
+	RestoredCopy = CopyKind{DataDir + ".restored-", "the files of the state directory are copies, and too few other " +
+		"voters have confirmed their data. After a move of a stopped daemon that is harmless, but a restored backup " +
+		"lacks all later updates"}
 	DamagedCopy    = CopyKind{prefix: DataDir + ".damaged-"}
 	UncomparedCopy = CopyKind{DataDir + ".uncompared-", uncomparedText}
 	// OmittedCopy has only a notice.
@@ -102,7 +105,7 @@ func hasNotice(path string) bool {
 
 func (c *Copies) readNotices() {
 	var notices []Notice
-	for _, kind := range []CopyKind{ReplacedCopy, UnconfirmedCopy, UncomparedCopy, OmittedCopy} {
+	for _, kind := range []CopyKind{ReplacedCopy, UnconfirmedCopy, RestoredCopy, UncomparedCopy, OmittedCopy} {
 		for _, path := range c.paths(kind) {
 			if hasNotice(path) {
 				notices = append(notices, kind.Notice(path))
@@ -139,8 +142,11 @@ func (c *Copies) Keep(kind CopyKind, now time.Time) (path string, fresh bool, er
 	defer c.readNotices()
 	from, older := filepath.Join(c.state, DataDir), c.paths(kind)
 	isSame := func(path string) bool { return sameLog(from, path) }
-	if kind == OmittedCopy {
+	switch kind {
+	case OmittedCopy:
 		isSame = hasNotice
+	case RestoredCopy: // a second restore of one backup is another loss
+		isSame = func(path string) bool { return hasNotice(path) && sameLog(from, path) }
 	}
 	if i := slices.IndexFunc(older, isSame); i >= 0 {
 		return older[i], false, syncDir(c.state)

@@ -50,6 +50,8 @@ type Config struct {
 	// Damaged is called when a check finds damage, and Repaired when a write has ended any damage.
 	Damaged  func(why error)
 	Repaired func()
+	// IsCopy returns replica.Config.IsCopy, which the owner knows only after Open. It may be nil.
+	IsCopy func() bool
 }
 
 // Writer owns the files of the replicated data. One goroutine calls its methods, unless they say otherwise.
@@ -166,6 +168,8 @@ func (w *Writer) keepLosses(job *persist.Write) error {
 	case w.version != 0 && w.version == job.Version: // the last write of a stop repeats one that has succeeded
 		return nil
 	case job.Change.Replaces:
+	case job.Change.Unconfirmed && w.cfg.IsCopy != nil && w.cfg.IsCopy():
+		kind = RestoredCopy
 	case job.Change.Unconfirmed:
 		kind = UnconfirmedCopy
 	case job.NoCopy:

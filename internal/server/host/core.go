@@ -67,6 +67,7 @@ type core struct {
 	stateDir *statedir.Dir
 	disk     *dataDisk   // nil: no state directory, or its data are too large
 	needs    int64       // memory for these data
+	isCopy   bool        // see replica.Config; set before the loop starts
 	data     *applier    // nil: the machine has no replicated data
 	page     *shm.Writer // nil: no program reads it
 	mail     *mailbox

@@ -92,7 +92,7 @@ func (d *dataDisk) open() error {
 		Files:   wal.Folder(d.path()),
 		Volume:  &disk.StateDir{Path: cfg.StateDir, Copies: d.core.stateDir.Copies(), Kept: d.noteCopy},
 		Durable: cfg.DataOnDisk, Memory: cfg.Memory.Bytes, Slack: persist.Slack,
-		Damaged: d.noteDamage, Repaired: d.noteRepair,
+		Damaged: d.noteDamage, Repaired: d.noteRepair, IsCopy: func() bool { return d.core.isCopy },
 	}
 	if cfg.Loading != nil {
 		folder := &loadingFolder{Folder: wal.Folder(d.path()), progress: cfg.Loading}

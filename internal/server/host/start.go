@@ -31,6 +31,7 @@ type Boot struct {
 	Addr     netip.AddrPort   // address for datagrams
 	RingSeq  uint64           // stored ring sequence number, zero if none
 	RingJump uint64           // see replica.RingNumbers
+	IsCopy   bool             // see replica.Config
 	Stable   bool             // the host performs Stores
 	Listen   []netip.AddrPort // TCP addresses for clients
 	// NoGroup says that the system refuses the group address of the configuration.
@@ -60,7 +61,7 @@ func (b *Boot) Configure(n *node.Config) {
 	n.Me.Inc = b.Incarnation
 	n.Stable = b.Stable
 	n.StoredRingSeq = b.RingSeq
-	n.RingJump = b.RingJump
+	n.RingJump, n.IsCopy = b.RingJump, b.IsCopy
 	n.DataID = b.DataID
 	n.DataDurableState = b.DataDurableState
 	n.Disk = b.Disk
@@ -202,6 +203,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	if c.stateDir != nil {
 		numbers := c.stateDir.RingNumbers()
 		boot.RingSeq, boot.RingJump = numbers.Highest, numbers.Jump
+		boot.IsCopy = c.isCopy
 		boot.DataNeeds = c.needs
 		boot.KnownVoters = c.storedVoters()
 	}

@@ -10,6 +10,7 @@ import (
 
 	"evensong/internal/proto/membership"
 	"evensong/internal/proto/replica"
+	"evensong/internal/server/disk"
 	"evensong/internal/server/statedir"
 )
 
@@ -37,7 +38,7 @@ func (c *core) openState() (err error) {
 // repairState logs the open notices, and repairs the files "ring" and "id".
 func (c *core) repairState() {
 	for _, n := range c.stateDir.Copies().Notices() {
-		c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, c.noticeAttrs(n)...)
+		c.logNotice(n)
 	}
 	c.repairRing()
 	if c.disk != nil && c.disk.newID {
@@ -45,7 +46,7 @@ func (c *core) repairState() {
 	}
 }
 
-// repairRing replaces a lost ring number.
+// repairRing replaces a ring number that is lost, or that may be outdated because the files are copies.
 func (c *core) repairRing() {
 	lastTerm := uint64(0)
 	if c.disk != nil && c.disk.stored != nil && membership.CheckStoredRing(c.disk.stored.LastTerm.Seq) == nil {
@@ -56,16 +57,47 @@ func (c *core) repairRing() {
 		lastTerm = 1
 	}
 	stored := c.stateDir.RingNumbers()
-	n := stored.Repaired(lastTerm, time.Now().Unix())
+	n := stored
+	if c.stateDir.IsCopy() {
+		n = n.Distrusted()
+	}
+	n = n.Repaired(lastTerm, time.Now().Unix())
 	n.Highest, n.Jump = min(n.Highest, membership.MaxStoredRing), min(n.Jump, membership.MaxStoredRing)
 	if isUnread && n.Jump != stored.Jump { // the log's term may exceed this jump
 		n.Jump = replica.UnknownJump
 	}
 	c.stateDir.RestoreRing(n)
-	if lastTerm != 0 && lastTerm <= n.Jump {
-		c.cfg.Logger.Warn("the daemon has lost its ring number. Until it has caught up from a quorum, its vote counts "+
-			"only if all voters are connected; if one is absent, start it", c.statePath(statedir.RingFile))
+	c.isCopy = lastTerm != 0 && (c.stateDir.IsCopy() || c.stateDir.WasCopy() && lastTerm <= stored.Jump)
+	const effect = "Until it has caught up from a quorum, its vote counts only if all voters are connected; if one is " +
+		"absent, start it"
+	switch {
+	case c.isCopy:
+		c.cfg.Logger.Warn("the files of the state directory are copies, as after a restore from a backup or a move to "+
+			"another disk, so the daemon may lack updates. "+effect, slog.String("path", c.cfg.StateDir))
+		c.reportCopyInMemory()
+	case lastTerm != 0 && lastTerm <= n.Jump:
+		c.cfg.Logger.Warn("the daemon has lost its ring number. "+effect, c.statePath(statedir.RingFile))
 	}
+	c.stateDir.RenewIdentity(c.isCopy)
+}
+
+// reportCopyInMemory reports a possible loss for data in memory. Such a daemon empties its files before it meets the
+// other voters, so it cannot wait for their confirmation.
+func (c *core) reportCopyInMemory() {
+	if c.disk == nil || c.cfg.DataOnDisk || !c.stateDir.IsCopy() {
+		return
+	}
+	path, _, err := c.stateDir.Copies().Keep(disk.RestoredCopy, time.Now())
+	if err != nil {
+		c.cfg.Logger.Warn("cannot write to the state directory; only this log reports that its files are copies",
+			"reason", err.Error())
+		return
+	}
+	c.logNotice(disk.RestoredCopy.Notice(path))
+}
+
+func (c *core) logNotice(n disk.Notice) {
+	c.cfg.Logger.LogAttrs(context.Background(), slog.LevelWarn, noticeLine, c.noticeAttrs(n)...)
 }
 
 // storedVoters returns the voters of the state directory, or zero if their file is unreadable.

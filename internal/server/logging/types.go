@@ -155,6 +155,7 @@ var kinds = []struct{ prefix, event string }{
 	{"cannot store the addresses of the voters", Status},
 	{"the log of the replicated data", Status},
 	{"a file of the state directory", Status},
+	{"the files of the state directory", Status},
 	{"the disk of the state directory", Status},
 	{"a daemon has acknowledged updates", Status},
 	{"a program has seen an update", Status},

@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package statedir locks the state directory of a daemon, and keeps its small files: RingFile, JumpFile, IDFile and
-// VotersFile. Each one is text with a checksum, and is replaced atomically. Packages disk and wal keep the replicated
-// data in the same directory.
+// Package statedir locks the state directory of a daemon, and keeps its small files: RingFile, JumpFile, IDFile,
+// IdentityFile and VotersFile. Each one is text with a checksum, and is replaced atomically. Packages disk and wal keep
+// the replicated data in the same directory.
 //
 // A daemon calls Open, reads the stored state, and starts Run in a goroutine. Its event loop then only queues writes,
 // because fsync may take longer than a token may wait.
 package statedir
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -53,6 +54,8 @@ type Dir struct {
 	lock       *os.File
 	isNew      bool // Open has created the directory
 	wasDamaged bool // Open has found RingFile damaged
+	isCopy     bool // see IsCopy
+	wasCopy    bool // see WasCopy
 	copies     *disk.Copies
 
 	mu     sync.Mutex
@@ -67,6 +70,7 @@ type Dir struct {
 	last           uint64                  // content of RingFile
 	jump           uint64                  // see JumpFile
 	storedJump     uint64                  // differs from jump until a write has succeeded
+	isInDoubt      bool                    // see RenewIdentity
 	unwritten      *membership.KnownVoters // nil: VotersFile has the newest ones
 	hasVotersError bool                    // the last write of VotersFile has failed
 }
@@ -107,13 +111,15 @@ func Open(cfg Config) (*Dir, error) {
 			"daemons with such a number, remove this file from each state directory, and start them again",
 			filepath.Join(dir, RingFile), err)
 	}
-	jump, err := readJump(dir)
-	if err != nil {
+	jump, jumpErr := readJump(dir)
+	isCopy, wasCopy, err := readIdentity(dir)
+	if err = cmp.Or(jumpErr, err); err != nil {
 		_ = lock.Close() // the file is empty
 		return nil, WithAdvice(err)
 	}
 	d := &Dir{cfg: cfg, lock: lock, last: seq, isNew: missing != nil, wasDamaged: bad, done: make(chan struct{})}
 	d.jump, d.storedJump = jump, jump
+	d.isCopy, d.wasCopy, d.isInDoubt = isCopy, wasCopy, wasCopy
 	d.copies = disk.OpenCopies(dir)
 	d.wake.L = &d.mu
 	return d, nil
@@ -159,6 +165,7 @@ func (d *Dir) Run() {
 		d.queue = nil
 		d.mu.Unlock()
 		if len(batch) == 0 {
+			d.closeIdentity()
 			return
 		}
 		highest := d.last

@@ -28,22 +28,23 @@ func withChecksum(b []byte) []byte {
 	return fmt.Appendf(b, "crc32c %08x\n", crc32.Checksum(b, castagnoli))
 }
 
-// decodeLine reads the number of a file that begins with a title and the digit of its version. A higher digit means a
+// decodeLine reads the value of a file that begins with a title and the digit of its version. A higher digit means a
 // newer file, unless the rest of the line is right for version 1: then the disk has changed the digit.
-func decodeLine(b []byte, title, format string, encode func(uint64) []byte) (n uint64, err error) {
+func decodeLine[T any](b []byte, title, format string, encode func(T) []byte) (T, error) {
+	var n, none T
 	rest, ok := bytes.CutPrefix(b, []byte(title))
 	if !ok || len(rest) < 2 || rest[1] != ' ' {
-		return 0, errDamaged
+		return none, errDamaged
 	}
-	_, err = fmt.Sscanf(string(rest[2:]), format, &n)
+	_, err := fmt.Sscanf(string(rest[2:]), format, &n)
 	intact := err == nil && bytes.Equal(rest[1:], encode(n)[len(title)+1:])
 	switch {
 	case intact && rest[0] == '1':
 		return n, nil
 	case !intact && rest[0] > '1' && rest[0] <= '9':
-		return 0, errNewer
+		return none, errNewer
 	}
-	return 0, errDamaged
+	return none, errDamaged
 }
 
 // WithAdvice adds to the error of a file that cannot be read what the operator must do.
@@ -56,7 +57,12 @@ func WithAdvice(err error) error {
 
 // writeState replaces a file. At every moment, either the old or the new one is there, and the new one survives a crash
 // after writeState has returned.
-func writeState(dir, name string, content []byte) (err error) {
+func writeState(dir, name string, content []byte) error {
+	return replaceFile(dir, name, func(string) ([]byte, error) { return content, nil })
+}
+
+// replaceFile is writeState for content that depends on the new file, which still has a temporary path.
+func replaceFile(dir, name string, contentOf func(temporary string) ([]byte, error)) (err error) {
 	f, err := os.CreateTemp(dir, RingFile+".tmp*")
 	if err != nil {
 		return err
@@ -67,6 +73,10 @@ func writeState(dir, name string, content []byte) (err error) {
 			os.Remove(f.Name())
 		}
 	}()
+	content, err := contentOf(f.Name())
+	if err != nil {
+		return err
+	}
 	if _, err = f.Write(content); err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"evensong/internal/server/disk"
 )
 
-// JumpFile has the number that last replaced a lost RingFile: see [replica.RingNumbers]. It exists only after such a
-// loss. It needs no removal, because a later term in the log ends the doubt.
+// JumpFile has the number that last replaced a lost or copied RingFile: see [replica.RingNumbers]. It exists only
+// after such an event. It needs no removal, because a later term in the log ends the doubt.
 const JumpFile = "ring-jump"
 
 func encodeJump(seq uint64) []byte {

@@ -67,8 +67,12 @@ func (d *Dir) RingNumbers() replica.RingNumbers {
 
 // RestoreRing stores the numbers if they are new, or if Open has found RingFile damaged. Call it before Run.
 func (d *Dir) RestoreRing(n replica.RingNumbers) {
-	if d.wasDamaged || n != d.RingNumbers() {
-		d.last, d.jump = n.Highest, n.Jump
+	isNew := n != d.RingNumbers()
+	d.last, d.jump = n.Highest, n.Jump
+	switch {
+	case d.isCopy && !d.wasDamaged: // the disk is healthy, so there is no repair to report
+		_ = d.storeRing(d.last) // after an error, the next number stores the jump
+	case d.wasDamaged || isNew:
 		d.repair()
 	}
 }

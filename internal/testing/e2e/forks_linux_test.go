@@ -51,6 +51,9 @@ func restoreDirectory(t *testing.T, o *operator) {
 	o.stop(a, c)
 
 	o.move(a, ".backup", ".state")
+	if err := os.RemoveAll(a.path(".state") + "/identity"); err != nil { // as on a device, the daemon notices nothing
+		t.Fatal(err)
+	}
 	o.start(a, b)
 	o.until(b, "", "kv put orders/2 later")
 	o.start(c)
@@ -109,7 +112,8 @@ func TestLogLosesItsEnd(t *testing.T) {
 	for range 2 { // the doubt outlasts a restart
 		o.stop(slices.DeleteFunc([]*daemon{a, b}, func(d *daemon) bool { return !d.running() })...)
 		o.start(a, b)
-		o.until(b, "the log of d1 has lost its end, as after a loss of power, or its ring number; start d3", "status")
+		o.until(b, "the log of d1 is a restored or moved copy, or has lost its end, as after a loss of power, "+
+			"or its ring number; start d3", "status")
 		o.until(b, "doubtful", "data recover")
 	}
 	o.start(c)

@@ -16,7 +16,7 @@ var (
 	flagOrCommand = regexp.MustCompile("[ (\"`]--[a-z]|evensong [a-z]+|DataVoters")
 	// fitsAll matches advice that needs no daemon, the headers of files, and advice that follows a command or a file.
 	fitsAll = regexp.MustCompile(`evensong (help|data dropped( --dir)?)|--bcrypt-cost|` +
-		`^"evensong (cluster|ring|daemon|voters|data ")|` +
+		`^"evensong (cluster|ring|daemon|identity|voters|data ")|` +
 		`newer evensong command|malformed; use .*|^"evensong data voters add DAEMON"|running without it.*|` +
 		`before a reload.*`)
 )

@@ -262,7 +262,7 @@ func hasUncommitted(t *testing.T, dir string) bool {
 // save writes the archive, without the files that have no replicated data.
 func (r *recorder) save(path string) {
 	for _, d := range r.Daemons {
-		for _, name := range []string{"events", "lock", "reserve", "data/boot", "data/reserve"} {
+		for _, name := range []string{"events", "identity", "lock", "reserve", "data/boot", "data/reserve"} {
 			check(r.t, os.RemoveAll(filepath.Join(d.StateDir, name)))
 		}
 		check(r.t, os.CopyFS(filepath.Join(r.out, d.Name), os.DirFS(d.StateDir)))
