@@ -37,8 +37,11 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 	if d.isLone && !d.expectsData {
 		return nil, fmt.Errorf("open space %q: %w: replicated data needs voters; %s", space, ErrConfig, setVoters)
 	}
+	name, run := d.host.Control().Identity(ctx)
 	d.exit.spaces.Add(1)
 	own := &inproc.Daemon{
+		Name:           name,
+		Run:            run,
 		Dial:           d.connect,
 		Page:           d.host.Page,
 		AwaitsMajority: d.expectsData,

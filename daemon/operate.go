@@ -12,12 +12,15 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/replicated"
 )
 
 // Errors of the methods that operate the cluster. Test for them with errors.Is.
 var (
 	// ErrNotVoter is the error of [Daemon.RemoveVoter] for a daemon that has no vote.
 	ErrNotVoter = replica.ErrNoVoter
+	// ErrLastCopy is the error of [Daemon.RemoveVoter] if too few stores would have the data of a disk machine.
+	ErrLastCopy = replicated.ErrLastCopy
 	// ErrNothingToRecover is the error of [Daemon.Recover] while a majority of the voters has the data.
 	ErrNothingToRecover = replica.ErrCommits
 	// ErrExists is the error of [Daemon.Bootstrap] if a connected member has data.
@@ -61,9 +64,9 @@ func (d *Daemon) Voters(ctx context.Context) ([]Voter, error) {
 // AddVoter makes a running daemon a voter. Any member can call it, also the new one right after its start. The cluster
 // accepts updates meanwhile, and has at most seven voters.
 //
-// AddVoter returns when the new voter is complete. It waits for a majority and for the copy of the data as long as ctx
-// lasts, but only 5 s for a daemon that is not connected. For a daemon that is a voter already, it only waits. If ctx
-// ends, the change can still take effect: repeat the call.
+// AddVoter returns when the new voter has the daemons' data, and its running stores of disk machines have theirs. It
+// waits for that and for a majority as long as ctx lasts, but only 5 s for a daemon that is not connected. For a daemon
+// that is a voter already, it only waits. If ctx ends, the change can still take effect: repeat the call.
 //
 // Without [Config.Join], add the name to [Config.Voters] of each member afterwards, for its next start.
 func (d *Daemon) AddVoter(ctx context.Context, name string) error {
@@ -74,15 +77,22 @@ func (d *Daemon) AddVoter(ctx context.Context, name string) error {
 // keeps its copy of the data, and serves its program.
 //
 // RemoveVoter returns when the change has taken effect. It waits as long as ctx lasts for a majority of the old voters,
-// and until most of the remaining ones are complete. If ctx ends, the change can still take effect. A repeated call
-// then returns [ErrNotVoter].
+// and until most of the remaining ones are complete. If ctx ends, the change can still take effect. Keep the member,
+// and repeat the call until it returns nil or [ErrNotVoter].
 //
-// The member of this name also leaves the roster of each state machine on disk, if its store is down or the members
-// follow the voters. RemoveVoter waits a few seconds for that.
+// The daemon's stores also leave the rosters of the disk machines, unless they run and a program keeps listing them.
+// For a running store, RemoveVoter first waits until a majority of the remaining members has the data, and at least a
+// chosen number of copies. If too few members would remain, or a stopped store may have the only copy, the error is
+// [ErrLastCopy]. After a recovery, a stopped store leaves in any case, and the log says that it may be newer.
 //
 // Without [Config.Join], remove the name from [Config.Voters] of the other members afterwards, for their next start.
 func (d *Daemon) RemoveVoter(ctx context.Context, name string) error {
 	return d.changeVoters(ctx, "remove", name, api.VoterChange{Remove: name})
+}
+
+// ForceRemoveVoter is [Daemon.RemoveVoter] for a member whose stores may have the only copy of acknowledged writes.
+func (d *Daemon) ForceRemoveVoter(ctx context.Context, name string) error {
+	return d.changeVoters(ctx, "force the removal of", name, api.VoterChange{Remove: name, Force: true})
 }
 
 func (d *Daemon) changeVoters(ctx context.Context, verb, name string, change api.VoterChange) error {

@@ -114,10 +114,10 @@ func TestTooFewCopiesAreVisible(t *testing.T) {
 		b()
 		check(a().SetCopies(s.t.Context(), 1))
 		problem := strings.Join(s.want("a", "copies", noProbe).Problems, "")
-		if !strings.Contains(problem, "to keep 2 copies") {
+		if !strings.Contains(problem, "to return to the default") {
 			s.t.Errorf("STATUS: %s", problem)
 		}
-		check(s.space("b").SetCopies(s.t.Context(), "private", 2))
+		check(s.space("b").SetCopies(s.t.Context(), "private", 0))
 		s.want("a", "", noProbe)
 	})
 }

@@ -20,6 +20,9 @@ type Status struct {
 	// Voters are the daemons that count for the data's majority, sorted by name. A daemon that accepts no updates shows
 	// the last voters that it knew, or those with which the data will begin.
 	Voters []Voter
+	// MayStop names the voters of which any one may stop: the others keep their quorum, and each disk machine its
+	// copies. It is empty without a quorum.
+	MayStop []string
 	// VotersDiffer says that the data has other voters than [Config.Voters] lists.
 	VotersDiffer bool
 
@@ -76,7 +79,7 @@ type Status struct {
 type Voter struct {
 	Name      string
 	Connected bool // it is in Status.Members
-	Complete  bool // it has all updates, votes, and can write
+	Complete  bool // it has all updates, votes and can write, and its stores of disk machines have their data
 }
 
 // Copy describes the replicated data of a connected daemon.
@@ -119,6 +122,10 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 		name := long(v.Name)
 		s.Voters = append(s.Voters, Voter{name, slices.Contains(s.Members, name), v.Complete})
 	}
+	for _, name := range data.MayStop() {
+		s.MayStop = append(s.MayStop, long(name))
+	}
+	slices.Sort(s.MayStop)
 	for name, trip := range all.RoundTrips {
 		s.RoundTrips[long(name)] = time.Duration(trip)
 	}

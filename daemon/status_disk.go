@@ -61,7 +61,7 @@ func (d *Daemon) isReported(o *disklog.Overview, f *disklog.Finding) bool {
 		return reports(inproc.ProblemRedundancy)
 	case disklog.KindFull:
 		return reports(inproc.ProblemCapacity)
-	case disklog.KindCopies:
+	case disklog.KindCopies, disklog.KindSaved:
 		return false
 	case disklog.KindAbsent, disklog.KindRefused:
 		return !isAboutOthers && (reports(inproc.ProblemWaiting) || reports(inproc.ProblemStopped))

@@ -55,13 +55,17 @@ const Unmarked = "unmarked"
 // operator has followed the advice in the rest of the error. The error also matches [ErrStopped].
 var ErrRefused = disklog.ErrRefused
 
+// ErrLastCopy is the refusal to remove a member without which too few stores would have the data of a [DiskMachine].
+var ErrLastCopy = disklog.ErrLastCopy
+
 // DiskObject is the program's copy of a [DiskMachine]. All methods may be called concurrently.
 type DiskObject[Op, R any] struct {
 	core *machines.DiskObject[Op, R]
 }
 
 // OpenDiskMachine returns when the store has synced all operations that ended before the call. If the daemons have
-// dropped operations that the store lacks, it first copies the store of another member.
+// dropped operations that the store lacks, it first copies the store of another member. Unless the log proves that it
+// includes the old store, that store is first saved as a backup in [DiskConfig.Dir].
 //
 // A new state machine begins when all [DiskConfig.Members] have called OpenDiskMachine with an empty store. If the
 // daemons have no log and a store has data, all members wait for [Space.AdoptStore]. After a recovery of the daemons'
@@ -69,8 +73,7 @@ type DiskObject[Op, R any] struct {
 // OpenDiskMachine waits as long as ctx allows, and logs the reason. ctx limits only the opening. If a method of the
 // store hangs, OpenDiskMachine returns 5 s after the end of ctx, and calls no further method.
 //
-// If a restore has lost its host for 10 s, OpenDiskMachine returns for a store with the old state, so that the program
-// can call [DiskObject.Restore]. Do and Latest then wait.
+// It also waits while a restore has lost its host. To restore a backup meanwhile, call [Space.Restore].
 //
 // OpenDiskMachine refuses a store that belongs to another state machine, has diverged, or has operations that the log
 // lacks. The error matches [ErrRefused] and names the remedies, and the store stays untouched. Keep an embedded daemon

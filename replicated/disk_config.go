@@ -30,13 +30,14 @@ type DiskConfig struct {
 	// Streams carries snapshots between the members, inside a TLS connection that needs no setting. The copy closes
 	// it, also if OpenDiskMachine fails.
 	Streams Streams
-	// Dir is a directory on the volume of the store. The copy keeps the store's identity there, and the operations
-	// that arrive during a transfer. Several state machines can share it.
+	// Dir is a directory on the volume of the store. The copy keeps the store's identity there, the operations that
+	// arrive during a transfer, and the backup of a store that a transfer may have deprived of writes. Several
+	// state machines can share it.
 	Dir string
 
 	// Copies is how many stores must have synced an operation before the daemons drop it. Zero means a majority of
-	// the members. It applies only when the state machine begins. A majority then follows the roster, and any other
-	// number stays until [Space.SetCopies].
+	// the members. It applies only when the state machine begins. That default then follows the roster, and a number
+	// stays until [Space.SetCopies].
 	Copies int
 	// LogBytes bounds the operations in the daemons' memory. A member that has missed less than half of it needs no
 	// transfer. Zero means 64 MiB. The smallest value among the members applies, and a low DataLimit lowers it.

@@ -5,7 +5,9 @@ package replicated
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"slices"
 
 	"evensong/internal/proto/disklog"
@@ -66,19 +68,44 @@ func (s *Space) Stores(ctx context.Context, machine string) ([]StoreStatus, erro
 }
 
 // RemoveStore takes a member that is gone for good out of the roster of a [DiskMachine]. The other members then stop
-// waiting for it, and [DiskConfig.Copies] follows. While that member's store runs, RemoveStore waits. The name
-// enters again if its store becomes ready while a program lists it. Removing a voter does the same for the stopped
-// store of that name.
+// waiting for it, and the default of [DiskConfig.Copies] follows. While that member's store runs, RemoveStore waits.
+// The name enters again if its store becomes ready while a program lists it. Removing a voter does the same for the
+// stopped store of that daemon.
+//
+// If no running store has the data, the error is [ErrLastCopy]. After a recovery, RemoveStore succeeds instead, and
+// logs that the removed store may be newer.
 func (s *Space) RemoveStore(ctx context.Context, machine, member string) error {
-	err := s.machines.RemoveStore(ctx, machine, member)
+	return s.removeStore(ctx, machine, member, false)
+}
+
+// ForceRemoveStore is [Space.RemoveStore] for a member that may have the only copy of acknowledged writes.
+func (s *Space) ForceRemoveStore(ctx context.Context, machine, member string) error {
+	return s.removeStore(ctx, machine, member, true)
+}
+
+func (s *Space) removeStore(ctx context.Context, machine, member string, isForced bool) error {
+	err := s.machines.RemoveStore(ctx, machine, member, isForced)
+	if errors.Is(err, ErrLastCopy) {
+		err = fmt.Errorf("%w. To give that data up, call ForceRemoveStore", err)
+	}
 	if err != nil {
 		return fmt.Errorf("remove %q from state machine %q: %w", member, machine, err)
 	}
 	return nil
 }
 
-// SetCopies changes [DiskConfig.Copies] for all members of a [DiskMachine]. The default needs no call, because a
-// majority follows the roster. SetCopies refuses a number above that of the running stores.
+// Restore is [DiskObject.Restore] for the copy of a [DiskMachine] that this space has open, or is still opening. So it
+// also works while [OpenDiskMachine] waits because an earlier restore has lost its host.
+func (s *Space) Restore(ctx context.Context, machine string, r io.Reader) error {
+	err := s.machines.Restore(ctx, machine, r)
+	if err != nil {
+		return fmt.Errorf("restore state machine %q: %w", machine, err)
+	}
+	return nil
+}
+
+// SetCopies changes [DiskConfig.Copies] for all members of a [DiskMachine]. The number stays when the roster changes,
+// and must not exceed that of the running stores. Zero returns to the default, a majority of the roster.
 func (s *Space) SetCopies(ctx context.Context, machine string, copies int) error {
 	err := s.machines.SetCopies(ctx, machine, copies)
 	if err != nil {

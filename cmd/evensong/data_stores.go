@@ -38,15 +38,26 @@ copies. The roster and the copies usually follow the members by themselves. Thes
 		Short: "Remove a stopped member from the roster of a disk machine",
 		Long: `Remove a member that is gone for good. The other members then stop waiting for it, and Copies follows the
 roster. After a recovery, writes that only this member has are given up, but its store stays untouched. The member
-enters again if its store becomes ready while a program lists it.`,
+enters again if its store becomes ready while a program lists it. The command refuses if no running store has the data,
+because this member may then have the only copy.`,
 		Example: "  evensong data stores remove db c --space shop",
 	}
 	copies := &cobra.Command{
 		Use:   "copies MACHINE NUMBER",
 		Short: "Set how many stores of a disk machine must have an operation",
-		Long: `Set how many stores must have synced an operation before the daemons drop it. A majority follows
-later changes of the roster. Any other number stays.`,
-		Example: "  evensong data stores copies db 2 --space shop",
+		Long: `Set how many stores must have synced an operation before the daemons drop it. The number stays when the
+roster changes. In its place, "default" chooses a majority of the roster.`,
+		Example: "  evensong data stores copies db 2 --space shop\n  evensong data stores copies db default",
+	}
+	isForced := remove.Flags().Bool("force", false, "remove it although it may have the only copy of writes")
+	parseRemoval := func(machine, member string) (storesChange, error) {
+		return func(ctx context.Context, s *replicated.Space) (string, error) {
+			report := fmt.Sprintf("removed %q from the roster of %q", member, machine)
+			if *isForced {
+				return report, s.ForceRemoveStore(ctx, machine, member)
+			}
+			return report, s.RemoveStore(ctx, machine, member)
+		}, nil
 	}
 	cmd.AddCommand(changeStores(remove, parseRemoval), changeStores(copies, parseCopies), storesAdopt(), storesSkip())
 	return cmd
@@ -98,19 +109,13 @@ A stopped member that has applied it is refused at its next start.`,
 // A storesChange performs a command, and returns its report.
 type storesChange func(context.Context, *replicated.Space) (string, error)
 
-func parseRemoval(machine, member string) (storesChange, error) {
-	return func(ctx context.Context, s *replicated.Space) (string, error) {
-		return fmt.Sprintf("removed %q from the roster of %q", member, machine), s.RemoveStore(ctx, machine, member)
-	}, nil
-}
-
 func parseCopies(machine, number string) (storesChange, error) {
 	n, err := strconv.Atoi(number)
-	if err != nil || n < 1 {
-		return nil, fmt.Errorf("invalid number of copies %q: use 1 or more", number)
+	if number != "default" && (err != nil || n < 1) {
+		return nil, fmt.Errorf("invalid number of copies %q: use 1 or more, or default", number)
 	}
 	return func(ctx context.Context, s *replicated.Space) (string, error) {
-		return fmt.Sprintf("Copies of %q is %d", machine, n), s.SetCopies(ctx, machine, n)
+		return fmt.Sprintf("Copies of %q is %s", machine, strings.Replace(number, "default", "the default", 1)), s.SetCopies(ctx, machine, n)
 	}, nil
 }
 
@@ -182,6 +187,7 @@ func inCommandWords(text string) string {
 	words := strings.NewReplacer(
 		"call DeleteMachine first", "first delete it with "+deletion,
 		"delete the state machine, and", "delete the state machine with "+deletion+", and",
+		"call ForceRemoveStore", "add --force",
 		"force the adoption", "add --force",
 		"wait in OpenDiskMachine", "are opening it",
 		context.DeadlineExceeded.Error(), "timed out (--timeout)",

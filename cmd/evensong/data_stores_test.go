@@ -63,6 +63,7 @@ func TestDataStores(t *testing.T) {
 		{"remove db d", 0, `removed "d" from the roster of "db"`, "a b c", 2},
 		{"copies db 4", cli.ExitFailure, "use 1 to 3 copies, and not 4", "a b c", 2},
 		{"copies db 3", 0, `Copies of "db" is 3`, "a b c", 3},
+		{"copies db default", 0, `Copies of "db" is the default`, "a b c", 2},
 	} {
 		wantStores(t, d, row.args, row.code, row.text)
 		testwait.Until(t, func() bool {

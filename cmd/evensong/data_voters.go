@@ -148,7 +148,8 @@ func dataVoters() *cobra.Command {
 		Use:   "voters",
 		Short: "List or change the daemons that vote on replicated data",
 		Long: `List the daemons that vote on replicated data. An update commits when a quorum, which is a majority of
-the voters, has stored it.
+the voters, has stored it. A voter is complete when it has all updates, and its stores of disk machines have their
+data. It may stop if the others keep their quorum and their copies. Stop one voter at a time.
 
 "add" and "remove" change the list. A daemon that replaces a voter of the same name starts voting automatically once it
 has caught up.
@@ -162,18 +163,27 @@ has caught up.
 	}
 	f.bind(cmd)
 	f.bindOutput(cmd)
-	cmd.AddCommand(
-		changeVoters("add", "Add a daemon to the voters", func(name string) api.VoterChange { return api.VoterChange{Add: name} }),
-		changeVoters("remove", "Remove a daemon from the voters", func(name string) api.VoterChange { return api.VoterChange{Remove: name} }))
+	cmd.AddCommand(changeVoters("add", "Add a daemon to the voters"), changeVoters("remove", "Remove a daemon from the voters"))
 	return cmd
 }
 
-func changeVoters(verb, short string, change func(name string) api.VoterChange) *cobra.Command {
+const removalHelp = `
+
+The daemon's stores also leave the rosters of the disk machines. If such a store runs, the command waits until a majority
+of the remaining members has the data, and at least a chosen number of copies. It refuses if too few members would
+remain, or if a stopped store may have the only copy. Keep the member until the command has succeeded.`
+
+func changeVoters(verb, short string) *cobra.Command {
 	f := &adminFlags{}
+	var v api.VoterChange
+	name, help := &v.Add, ""
+	if verb == "remove" {
+		name, help = &v.Remove, removalHelp
+	}
 	cmd := &cobra.Command{
 		Use:   verb + " DAEMON",
 		Short: short,
-		Long: short + `. The cluster must have a quorum, and a quorum of the new voters must have the data.
+		Long: short + `. The cluster must have a quorum, and a quorum of the new voters must have the data.` + help + `
 
 ` + reachHelp + `
 
@@ -182,9 +192,15 @@ Exit status: 0 success, 1 failure, 2 wrong usage, 5 refused by the daemon.`,
 		Args:              arguments(1, 1),
 		ValidArgsFunction: f.complete(false),
 		RunE: f.run(func(ctx context.Context, cmd *cobra.Command, args []string) error {
-			return monitor.ChangeVoters(ctx, f.reach, change(args[0]), cmd.OutOrStdout())
+			*name = args[0]
+			return monitor.ChangeVoters(ctx, f.reach, v, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}),
 	}
 	f.bind(cmd)
+	if verb == "remove" {
+		f.reach.Timeout = time.Minute
+		cmd.Flags().Lookup("timeout").DefValue = f.reach.Timeout.String()
+		cmd.Flags().BoolVar(&v.Force, "force", false, "remove it although its stores may have the only copy of writes")
+	}
 	return cmd
 }

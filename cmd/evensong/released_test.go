@@ -17,6 +17,7 @@ import (
 // removed has the deprecated parts of the previous release's surface that this source lacks. The changelog has an
 // upgrade step for each.
 var removed = []string{
+	`flag evensong data voters remove --timeout default "5s" alone ""`,
 	"go client.Conn.Members(context.Context, string) (client.ViewID, []string, bool, error)",
 	"go client.Conn.Waiting() (int)",
 	"go client.WithPriority(int) (client.Option)",

@@ -69,6 +69,7 @@ func main() {
 // A member serves its copy of the map.
 type member struct {
 	store  store
+	space  atomic.Pointer[replicated.Space]                   // nil until the daemons have had a quorum
 	object atomic.Pointer[replicated.DiskObject[change, int]] // nil before the first opening
 }
 
@@ -98,6 +99,7 @@ func run(ctx context.Context, cfg daemon.Config, dir, address string) (err error
 	if err != nil {
 		return err
 	}
+	m.space.Store(space)
 	config := func() (replicated.DiskConfig, error) { return d.DiskConfig("map", dir) }
 	return replicated.KeepDiskMachine(ctx, space, "map", &m.store, config, m.object.Store)
 }
@@ -146,9 +148,9 @@ func (m *member) backup(w http.ResponseWriter, r *http.Request) {
 
 func (m *member) restore(w http.ResponseWriter, r *http.Request) {
 	err := errNotOpen
-	object := m.object.Load()
-	if object != nil {
-		err = object.Restore(r.Context(), r.Body)
+	space := m.space.Load()
+	if space != nil { // the map does not open while an earlier restore has lost its host
+		err = space.Restore(r.Context(), "map", r.Body)
 	}
 	answer(w, "restored", err)
 }

@@ -90,11 +90,11 @@ func (m *member) backup(w http.ResponseWriter, r *http.Request) {
 }
 
 func (m *member) restore(_ context.Context, r *http.Request) (any, error) {
-	db := m.db.Load()
-	if db == nil {
+	s := m.space.Load() // the database does not open while an earlier restore has lost its host
+	if s == nil {
 		return nil, errNotOpen
 	}
-	err := db.Restore(r.Context(), r.Body) // an upload has no timeout
+	err := s.Restore(r.Context(), machineName, r.Body) // an upload has no timeout
 	if err != nil && !errors.Is(err, replicated.ErrUnknown) {
 		err = badRequest{err}
 	}

@@ -305,7 +305,7 @@ var metrics = []metric{
 	{"evensong_data_commits", "1 while writes of replicated data can commit.", gauge, "",
 		ofData(func(d *api.DataState) int { return bit(d.Commits && !d.IsReadOnly()) })},
 	{"evensong_data_voters", "Voters.", gauge, "", ofData(func(d *api.DataState) int { return len(d.Voters) })},
-	{"evensong_data_voters_complete", "Voters that have all updates, and can write.", gauge, "",
+	{"evensong_data_voters_complete", "Voters that have all updates and the data of their stores, and can write.", gauge, "",
 		ofData((*api.DataState).CompleteVoters)},
 	{"evensong_data_voter_incomplete", "1 for each incomplete voter.", gauge, "peer", func(s *api.Status, add func(float64, string)) {
 		for _, v := range s.Data.Voters {
@@ -314,6 +314,12 @@ var metrics = []metric{
 			}
 		}
 	}},
+	{"evensong_data_voter_may_stop", "1 for each voter that the quorum and the disk machines can spare.", gauge, "peer",
+		func(s *api.Status, add func(float64, string)) {
+			for _, name := range s.Data.MayStop() {
+				add(1, name)
+			}
+		}},
 	{"evensong_data_notices", "Losses of updates at this daemon that no operator has acknowledged.", gauge, "",
 		ofData(func(d *api.DataState) int { return len(d.Notices) })},
 	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",
@@ -360,7 +366,7 @@ var metrics = []metric{
 	{"evensong_disk_machines", "State machines on the programs' disks, in the whole cluster.", gauge, "",
 		ofDisks(func(d *api.DiskMachines, add func(float64, string)) { add(float64(d.Total), "") })},
 	{"evensong_disk_machine_problems", "Those with a problem at any member: waiting, transfer, hung, lag, diverged, " +
-		"full, redundancy, absent, copies, refused.", gauge, "kind", ofDisks(func(d *api.DiskMachines, add func(float64, string)) {
+		"full, redundancy, absent, copies, refused, saved.", gauge, "kind", ofDisks(func(d *api.DiskMachines, add func(float64, string)) {
 		for _, kind := range disklog.Kinds {
 			add(float64(d.Problems[kind]), kind)
 		}

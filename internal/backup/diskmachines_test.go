@@ -30,7 +30,7 @@ func (c *cluster) beginOnDisk(name string, id uint64) {
 	base := (&disklog.Base{Mark: disklog.Mark{ID: id}, Copies: 1}).Encode(update.FirstPosition)
 	c.transact(put(name, update.BornKey, nil), put(name, update.BaseKey, base),
 		put(name+update.SnapshotSuffix, update.HeadKey, base), put(name, disklog.OriginKey, []byte("1")),
-		put(name, "!roster", []byte("a")), put(name, "!refused/b", nil))
+		put(name, "!roster", []byte("a")), put(name, "!refused/b", nil), put(name, "!copies", []byte("0000000003")))
 }
 
 // beginInMemory writes a state machine with an operation for each text.
@@ -110,7 +110,8 @@ func TestImportWritesIncompleteLogOfDiskMachine(t *testing.T) {
 			}
 			log := c.log("db")
 			has := func(text string) bool { return strings.Contains(log, text) }
-			if !has("old") || slices.ContainsFunc([]string{"importing", "!origin", "!roster", "!refused"}, has) {
+			if !has("old") || !has(`!copies="0000000003"`) ||
+				slices.ContainsFunc([]string{"importing", "!origin", "!roster", "!refused"}, has) {
 				t.Errorf("%s, %+v: the log has\n%s", kind, o, log)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/advice"
 	store "evensong/internal/proto/data"
 	"evensong/internal/proto/datajson"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/amount"
 	"evensong/internal/shared/dataclient"
@@ -192,6 +193,9 @@ func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
 	add(m.name, update.BornKey, nil)
 	if m.version != nil {
 		add(m.name, update.VersionKey, m.version)
+	}
+	if m.copies != nil {
+		add(m.name, disklog.CopiesKey, m.copies)
 	}
 	if m.base == nil {
 		add(m.name, update.WantedKey, nil)

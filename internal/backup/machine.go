@@ -38,6 +38,7 @@ type machine struct {
 	name       string
 	base       []byte   // describes the snapshot; nil: no program has written one yet
 	version    []byte   // the value of VersionKey; nil: there is none
+	copies     []byte   // the value of disklog.CopiesKey; nil: there is none
 	pieces     [][]byte // of the state, and then of its side table
 	operations [][]byte
 	damage     error // its entries make no state machine
@@ -57,7 +58,7 @@ func (s storedMachines) assemble() (all []*machine) {
 		if log[update.BornKey] == nil {
 			continue // it has the pieces of a snapshot
 		}
-		m := &machine{name: name, version: log[update.VersionKey], damage: errPartial}
+		m := &machine{name: name, version: log[update.VersionKey], copies: log[disklog.CopiesKey], damage: errPartial}
 		m.isOnDisk = disklog.IsBase(log[update.BaseKey])
 		m.hasOrigin = log[disklog.OriginKey] != nil
 		if string(log[update.BaseKey]) != update.Importing {
@@ -260,6 +261,9 @@ func (m *machine) write(ctx context.Context, t Target, space string, old *machin
 	}
 	if m.version != nil {
 		last.Then = append(last.Then, put(m.name, update.VersionKey, m.version))
+	}
+	if m.copies != nil {
+		last.Then = append(last.Then, put(m.name, disklog.CopiesKey, m.copies))
 	}
 	return t.AskAll(ctx, slices.Values([]datajson.Request{last}), needUndisturbed)
 }

@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/backlog"
+	"evensong/internal/shared/storedir"
 )
 
 // An applier passes the backlog to the store.
@@ -20,12 +21,15 @@ type applier struct {
 	stored    disklog.Content // of the last commit
 	point     disklog.Point   // of the open transaction
 	isChecked bool            // the log has passed the store's point, with the same chain
+	spared    disklog.Mark    // that spare has saved
+	noted     uint64          // storedir.Notes.Term
 	committed int             // operations since the opening
 	moment    Moment
 	random    rand.PCG
 
 	// These fields wait for the next commit.
 	updates uint64
+	term    uint64 // of the last step at which the chain has confirmed the store
 	hashes  []uint32
 	answers []ownEntry
 }
@@ -44,6 +48,9 @@ func (f *diskCopy) applyAll() (err error) {
 	}
 	f.view(func() { a.stored = f.own.Content })
 	a.point = a.stored.Point
+	f.saving.lock()
+	a.noted = f.notes.Term
+	f.saving.unlock()
 	a.moment.Rand = rand.New(&a.random)
 	f.wait(usualWait("it is opening"))
 	f.start(f.keepSynced)
@@ -84,6 +91,9 @@ func (a *applier) transaction(steps []backlog.Step) (rest []backlog.Step, err er
 	}
 	if err == nil {
 		err = a.withdrawHang()
+	}
+	if err == nil && a.isChecked && a.term != a.noted {
+		a.noted, err = a.term, a.editNotes(func(n *storedir.Notes) { n.Term = a.term })
 	}
 	next := disklog.Content{Mark: disklog.Mark{ID: a.base.ID, Epoch: a.base.Epoch, Point: a.point}}
 	if err == nil && a.isChecked && next != a.stored {
@@ -170,7 +180,7 @@ func (a *applier) step(s *backlog.Step) error {
 	var results []result
 	at := s.Point
 	for _, single := range e.Singles {
-		isNext, err := a.isAt(at)
+		isNext, err := a.isAt(at, s.Term)
 		if err != nil {
 			return err
 		}
@@ -200,7 +210,7 @@ func (a *applier) step(s *backlog.Step) error {
 
 // reachHead handles the end of an update.
 func (a *applier) reachHead(s *backlog.Step) error {
-	isHere, err := a.isAt(s.Point)
+	isHere, err := a.isAt(s.Point, s.Term)
 	switch {
 	case isHere:
 		a.updates = max(a.updates, s.Updates)
@@ -211,14 +221,14 @@ func (a *applier) reachHead(s *backlog.Step) error {
 }
 
 // isAt reports whether the store is at a point of the log. It refuses a store with another chain there.
-func (a *applier) isAt(at disklog.Point) (bool, error) {
+func (a *applier) isAt(at disklog.Point, term uint64) (bool, error) {
 	if at.Index != a.point.Index {
 		return false, nil
 	}
 	if at != a.point {
 		return false, a.refuse(disklog.Forked(), a.stored.Mark)
 	}
-	a.isChecked = true
+	a.isChecked, a.term = true, term
 	return true, nil
 }
 

@@ -58,8 +58,9 @@ type diskCopy struct {
 	importing     bool // an import writes the log
 	hasHung       bool // own.Stuck has been set during the open transaction
 	hangsInCommit bool
-	isUploading   bool // the store reads a backup
-	isUnconfirmed bool // see storedir.Notes
+	isUploading   bool    // the store reads a backup
+	isUnconfirmed bool    // see storedir.Notes
+	termStart     *uint64 // the program must begin a term after so many operations; nil: it need not
 
 	waiting    atomic.Pointer[error]               // why the store is not ready
 	inApply    atomic.Uint64                       // index of the operation in Apply; zero: none
@@ -100,6 +101,8 @@ func newDiskCopy(r *diskRun) *diskCopy {
 	f.own = disklog.Store{Name: c.Name, Address: e.Address, Key: e.Key, Secret: e.Secret, Shape: r.shape}
 	f.setMembers(c.Members)
 	f.own.LogBytes, f.own.IsRecent = uint64(c.LogBytes), true
+	f.own.ChoosesCopies = c.Copies != 0
+	f.own.Daemon, f.own.DaemonRun = s.config.Daemon, s.config.DaemonRun
 	f.waiting.Store(new(error(usualWait("it is opening"))))
 	return f
 }

@@ -3,6 +3,8 @@
 package machines
 
 import (
+	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -47,6 +49,8 @@ type follower struct {
 	updates    uint64 // that it has handled
 	hasChanged bool   // maintain has something to look at
 	hasEntries bool   // the entries of the stores have changed
+	hasWritten bool   // this copy of the log has a new operation of this program
+	seen       uint64 // the highest head of the earlier copies
 }
 
 func (f *diskCopy) follow() error {
@@ -114,7 +118,7 @@ func (w *follower) handleAll(entries []logEntry) error {
 	case l.Born != 0 && l.BaseVersion == 0:
 		return disklog.ErrInMemory
 	case l.Born != 0 && w.updates != before:
-		w.steps = append(w.steps, backlog.Step{Point: l.Head.Point, Updates: w.updates})
+		w.steps = append(w.steps, backlog.Step{Point: l.Head.Point, Updates: w.updates, Term: l.Term()})
 	}
 	return nil
 }
@@ -137,6 +141,7 @@ func (w *follower) handle(e *logEntry) error {
 
 // beginCopy begins with a new copy of the log, as after a lost connection.
 func (w *follower) beginCopy(first []logEntry) error {
+	w.hasWritten, w.seen = false, max(w.seen, w.log.Head.Index)
 	w.log = disklog.Log{DataEpoch: w.log.DataEpoch, IsAfterConflict: w.log.IsAfterConflict, Watched: w.log.Watched}
 	w.hasChanged, w.hasEntries = true, true
 	for i := range first {
@@ -218,13 +223,17 @@ func (w *follower) count(e *logEntry) error {
 		return fmt.Errorf("operation at position %d: %w", e.at, err)
 	}
 	l := &w.log
-	step := backlog.Step{Point: l.Head.Point, Entry: e.value, Operations: max(o.Batched, 1)}
+	step := backlog.Step{Point: l.Head.Point, Entry: e.value, Operations: max(o.Batched, 1), Term: l.Term()}
+	if !w.hasWritten && step.Index >= w.seen && bytes.Equal(o.Sender, w.sender) {
+		w.hasWritten, w.hasChanged = true, true
+		w.termStart = new(min(step.Index, *cmp.Or(w.termStart, &step.Index)))
+	}
 	hasGrown := l.Append(e.at, &o, uint64(loggedBytes(e.value)), w.logLimit())
 	w.hasChanged = w.hasChanged || hasGrown
 	if w.own.Mark.ID != l.Base.ID || l.Head.Index > w.own.Index {
 		w.steps = append(w.steps, step)
 	} else if l.Head.Index == w.own.Index { // so that the applier can check the chain
-		w.steps = append(w.steps, backlog.Step{Point: l.Head.Point})
+		w.steps = append(w.steps, backlog.Step{Point: l.Head.Point, Term: l.Term()})
 	}
 	return nil
 }

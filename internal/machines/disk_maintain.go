@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -33,7 +34,6 @@ type maintainer struct {
 	measuredAt    uint64 // size of the log at the last measurement of the capacity
 	fullAt        uint64 // version of the base if the log was full in the last due round
 	apply, commit stall
-	lostHost      stall
 	informedAt    time.Time // of the last line about a transfer
 }
 
@@ -83,6 +83,7 @@ func (m *maintainer) round() error {
 		m.endSession = m.space.host.KeepSession()
 	}
 	m.watchStore()
+	m.watchSaved()
 	m.measure()
 	poke(m.syncDue) // the limit of the log may have changed
 	err := m.compare()
@@ -90,6 +91,7 @@ func (m *maintainer) round() error {
 		err = m.report()
 	}
 	if err == nil {
+		m.beginTerm()
 		m.tend()
 		m.trim()
 		m.publishProblems()
@@ -141,6 +143,40 @@ func (m *maintainer) watchStore() {
 	m.own.Stuck, m.own.Received = stuck, received
 	m.hasHung = m.hasHung || stuck != 0
 	m.hangsInCommit = m.commit.lasts(commits) && commits%2 == 1
+}
+
+// watchSaved ends the report of a saved store once an operator has taken its file away.
+func (m *maintainer) watchSaved() {
+	var old string
+	m.view(func() { old = m.own.Saved })
+	if old == "" || !m.isDue {
+		return
+	}
+	saved := m.savedStore()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.own.Saved == old {
+		m.own.Saved = saved
+	}
+}
+
+// beginTerm ends the log's term before the first operation that this program has added to its copy of the log.
+func (m *maintainer) beginTerm() {
+	var t disklog.Transaction
+	var start *uint64
+	m.view(func() {
+		if start = m.termStart; start != nil {
+			t = m.log.BeginTerm(m.name, rand.Uint64()|1, *start)
+		}
+	})
+	if start == nil || m.transact(m.ctx, t.Checks, t.Writes) != nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.termStart == start {
+		m.termStart = nil
+	}
 }
 
 // measure adapts the limit of the log to the free capacity of the data. Small logs in ample data cost no requests.
@@ -219,7 +255,7 @@ func (f *diskCopy) nextEntry() disklog.Store {
 	s.Rules, s.Held = p.Version, p.Held
 	s.Operation = p.Operation
 	if f.programs.isBrief.Load() {
-		s.Members = nil
+		s.Members, s.Saved = nil, ""
 	}
 	s.LogSize = f.log.Size()
 	s.Lag = f.log.Head.Index - min(s.Index, f.log.Head.Index)
@@ -306,7 +342,6 @@ func (m *maintainer) trim() {
 func (m *maintainer) publishProblems() {
 	var diverged, tooFew, full error
 	var isReady bool
-	var stranded uint64 // the version of the log's birth if the store waits for a restore that has lost its host
 	m.view(func() {
 		l := &m.log
 		stores := l.StoresWith(m.own)
@@ -328,9 +363,6 @@ func (m *maintainer) publishProblems() {
 		}
 		isShown := l.Store(m.own.ID).State == disklog.Ready && m.own.State == disklog.Ready
 		isReady = isShown && disklog.Outvoters(&m.own, stores) == nil
-		if l.HasBegun() && l.HasLostHost() && m.own.Mark.ID == l.Base.ID {
-			stranded = l.Born
-		}
 	})
 	m.publishWaiting()
 	m.publish(problemDiverged, diverged, true)
@@ -340,8 +372,7 @@ func (m *maintainer) publishProblems() {
 		close(m.serving)
 		m.run.bridgeSession(false)
 	}
-	isStranded := m.lostHost.lasts(stranded) && stranded != 0 // the program needs the object for another restore
-	if (isReady || isStranded) && !m.run.isOpen {
+	if isReady && !m.run.isOpen {
 		m.run.isOpen = true
 		close(m.run.opened)
 	}

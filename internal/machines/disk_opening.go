@@ -50,11 +50,10 @@ func (f *diskCopy) attach() (base disklog.Base, err error) {
 			return base, err
 		}
 	}
-	var members int
-	f.view(func() { base, members = f.log.Base, len(f.log.Roster.Names) })
+	var chosen int
+	f.view(func() { base, chosen = f.log.Base, f.log.Chosen() })
 	f.isAccepted = true
-	hasGrown := base.Copies == disklog.Majority(members) && base.Copies > f.run.config.Copies
-	if f.run.config.Copies != 0 && base.Copies != f.run.config.Copies && !hasGrown {
+	if f.run.config.Copies != 0 && chosen != f.run.config.Copies {
 		f.warn("a state machine keeps its number of copies", fmt.Errorf("it has %d, and DiskConfig asks for %d; "+
 			"call SetCopies to change it", base.Copies, f.run.config.Copies))
 	}
@@ -90,13 +89,19 @@ func (f *diskCopy) readStore() (err error) {
 	if f.notes.IsBackup(text) { // its mark says nothing about this log
 		content, watched = disklog.Content{}, disklog.ParseMark(f.notes.Restore.Replaced).Index
 	}
+	saved := f.savedStore()
 	f.change(func() {
 		f.own.ID, f.own.Content = f.notes.ID, content
+		f.own.Saved = saved
 		f.own.Generation, f.own.Differs = f.notes.Generation, f.notes.Differs
 		f.isUnconfirmed = f.notes.Unconfirmed
 		f.log.Watched = watched
 	})
 	return err
+}
+
+func (f *diskCopy) savedStore() string {
+	return storedir.SavedStore(f.run.config.Dir, f.space.config.Name, f.name)
 }
 
 // readLog follows the log up to its newest entry, because the program's daemon can be behind the store.
@@ -382,8 +387,8 @@ func sameEntries(machine string, stores []disklog.Store) (checks []update.Check)
 	return checks
 }
 
-// beginWrites returns the writes that begin an epoch. A new log also gets its roster, and the permitted version of the
-// rules. own is the list of the program.
+// beginWrites returns the writes that begin an epoch. A new log also gets its roster, its choice of copies, and the
+// permitted version of the rules. own is the list of the program.
 func beginWrites(machine string, l *disklog.Log, base *disklog.Base, own []string, version int) []update.Write {
 	writes := base.Writes(machine, max(l.BasePosition, update.FirstPosition))
 	writes = append(writes, disklog.Put(machine, disklog.OriginKey, l.Origin()))
@@ -394,5 +399,5 @@ func beginWrites(machine string, l *disklog.Log, base *disklog.Base, own []strin
 		writes = append(writes, disklog.Put(machine, disklog.RosterKey, roster.Encode()))
 	}
 	permitted := disklog.Put(machine, update.VersionKey, []byte(strconv.Itoa(version)))
-	return append(writes, disklog.Put(machine, update.BornKey, nil), permitted)
+	return append(writes, disklog.Put(machine, update.BornKey, nil), permitted, l.FirstChoice(machine, base))
 }

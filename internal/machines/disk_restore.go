@@ -37,6 +37,16 @@ func (o *DiskObject[Op, R]) Restore(ctx context.Context, r io.Reader) error {
 	return o.failed("restore", o.run.restore(ctx, r))
 }
 
+// Restore implements replicated.Space.Restore.
+func (s *Space) Restore(ctx context.Context, machine string, from io.Reader) error {
+	for _, user := range s.storeUsers.Range {
+		if r, ok := user.(*diskRun); ok && r.name == machine && r.why() == nil {
+			return r.restore(ctx, from)
+		}
+	}
+	return errors.New("this space has no copy of it; call OpenDiskMachine or KeepDiskMachine in another goroutine")
+}
+
 func (r *diskRun) restore(ctx context.Context, from io.Reader) error {
 	file, err := backupfile.NewReader(from)
 	if err != nil {

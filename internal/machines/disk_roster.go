@@ -6,12 +6,16 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
+	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"evensong/client"
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inproc"
 	"evensong/internal/shared/jitter"
 )
 
@@ -29,7 +33,8 @@ func (f *diskCopy) setMembers(members []string) {
 // followMembers keeps the list of the program's entry current. After an error, the previous list stays.
 func (f *diskCopy) followMembers() error {
 	for hasFailed := false; ; {
-		members, err := f.listMembers()
+		var followsVoters atomic.Bool
+		members, err := f.listMembers(inproc.WatchVoters(f.ctx, &followsVoters))
 		if err != nil && !hasFailed && f.why() == nil {
 			f.warn("a state machine keeps its previous members", err)
 		}
@@ -37,7 +42,10 @@ func (f *diskCopy) followMembers() error {
 		var isNew bool
 		f.view(func() { isNew = err == nil && !slices.Equal(members, f.own.Members) })
 		if isNew {
-			f.change(func() { f.setMembers(members) })
+			f.change(func() {
+				f.setMembers(members)
+				f.own.FollowsVoters = followsVoters.Load()
+			})
 		}
 		if !jitter.Sleep(f.ctx, diskPause) {
 			return nil
@@ -46,9 +54,9 @@ func (f *diskCopy) followMembers() error {
 }
 
 // listMembers returns the sorted names from DiskConfig.ListMembers.
-func (f *diskCopy) listMembers() (members []string, err error) {
+func (f *diskCopy) listMembers(ctx context.Context) (members []string, err error) {
 	err = guarded("DiskConfig.ListMembers", func() error {
-		members, err = f.run.config.ListMembers(f.ctx)
+		members, err = f.run.config.ListMembers(ctx)
 		for _, name := range members {
 			err = errors.Join(err, update.CheckName(name))
 		}
@@ -63,7 +71,8 @@ func (f *diskCopy) listMembers() (members []string, err error) {
 // tend makes the changes that the entries of the stores call for. Each program tries, and the first one succeeds.
 func (m *maintainer) tend() {
 	for _, decide := range []func(*disklog.Log, string) (disklog.Transaction, bool){
-		(*disklog.Log).NoteFork, (*disklog.Log).FollowLists, (*disklog.Log).ClearRefusals,
+		(*disklog.Log).NoteFork, (*disklog.Log).KeepChoice, (*disklog.Log).FollowLists, (*disklog.Log).NoteIdentities,
+		(*disklog.Log).ClearRefusals,
 	} {
 		var t disklog.Transaction
 		var isDue bool
@@ -89,10 +98,17 @@ func (f *diskCopy) noteRefusal() {
 }
 
 // RemoveStore implements replicated.Space.RemoveStore.
-func (s *Space) RemoveStore(ctx context.Context, machine, member string) error {
-	return s.changeLog(ctx, machine, func(l *disklog.Log) (disklog.Transaction, error) {
-		return l.Remove(machine, member)
+func (s *Space) RemoveStore(ctx context.Context, machine, member string, isForced bool) error {
+	var warning string
+	err := s.changeLog(ctx, machine, func(l *disklog.Log) (t disklog.Transaction, err error) {
+		t, warning, err = l.Remove(machine, member, isForced)
+		return t, err
 	})
+	if err == nil && warning != "" {
+		s.logLine(slog.LevelWarn, "a member has left the roster of a state machine", machine,
+			fmt.Errorf("%q: %s", member, warning))
+	}
+	return err
 }
 
 // SetCopies implements replicated.Space.SetCopies.

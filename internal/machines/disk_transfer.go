@@ -9,10 +9,12 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"evensong/internal/proto/disklog"
+	"evensong/internal/shared/backupfile"
 	"evensong/internal/shared/jitter"
 	"evensong/internal/shared/snapstream"
 	"evensong/internal/shared/storedir"
@@ -140,6 +142,12 @@ func (a *applier) tryDonors(least uint64) (failure *failedTransfer, err error) {
 			failure.error = a.log.LostHostError()
 		}
 	})
+	if len(donors) > 0 {
+		err = a.spare()
+		if err != nil {
+			return nil, err
+		}
+	}
 	for _, i := range rand.Perm(len(donors)) {
 		d := &donors[i]
 		failure, err = a.receive(d, least)
@@ -152,6 +160,47 @@ func (a *applier) tryDonors(least uint64) (failure *failedTransfer, err error) {
 		}
 	}
 	return failure, nil
+}
+
+// spare saves the store as a backup, unless the log proves that it includes the store's operations.
+func (a *applier) spare() error {
+	var isProven bool
+	a.view(func() { isProven = a.log.Proves(a.stored.Mark, a.noted) })
+	if isProven || a.spared == a.stored.Mark {
+		return nil
+	}
+	a.applying.lock()
+	defer a.applying.unlock()
+	a.wait(usualWait("it is being saved before a transfer"))
+	names := storedir.Notes{Space: a.space.config.Name, Machine: a.name}
+	path, err := names.SaveStore(a.run.config.Dir, a.stored.Index, a.stored.Chain, func(w io.Writer) error {
+		return a.required("Freeze", func() error {
+			return backupfile.Write(stoppableWriter{a.ctx, w}, a.stored.Mark.String(), a.run.store.Freeze())
+		})
+	})
+	if err != nil {
+		return cmp.Or(a.why(), fmt.Errorf("%w: it needs a transfer, the log cannot prove that it includes the store, "+
+			"and saving the store as %s has failed; free space there, or move the store aside: %w",
+			disklog.ErrRefused, path, err))
+	}
+	a.spared = a.stored.Mark
+	a.change(func() { a.own.Saved = filepath.Base(path) })
+	a.warn("a store is saved before a transfer", fmt.Errorf("the log cannot prove that it includes its %d operations, "+
+		"so %s may have the only copy of acknowledged writes; %s", a.stored.Index, path, disklog.SavedAdvice))
+	return nil
+}
+
+// A stoppableWriter fails once its context has ended.
+type stoppableWriter struct {
+	ctx context.Context
+	w   io.Writer
+}
+
+func (w stoppableWriter) Write(b []byte) (int, error) {
+	if w.ctx.Err() != nil {
+		return 0, w.ctx.Err()
+	}
+	return w.w.Write(b)
 }
 
 // receive makes one attempt at a transfer.

@@ -25,6 +25,9 @@ type Config struct {
 
 	Accepted map[string]uint64 // by machine: see WithAcceptedDifferences
 
+	Daemon    string // see disklog.Store
+	DaemonRun uint32
+
 	Limits   Limits              // zero: the defaults
 	Logger   func() *slog.Logger // called for each line, because a program can replace the default one
 	Problems *inproc.Problems    // nil: no embedded daemon shows the problems

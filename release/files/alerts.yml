@@ -149,7 +149,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} cannot count on voter {{ $labels.peer }}, which lacks updates or cannot write.
+            {{ $labels.instance }} cannot count on voter {{ $labels.peer }}, which lacks data or cannot write.
             Run "evensong status" on that voter, and stop no other voter meanwhile.
 
       - alert: EvensongUpdatesLost
@@ -253,7 +253,7 @@ groups:
 
       - alert: EvensongDiskMachineDegraded
         expr: >-
-          evensong_disk_machine_problems{kind=~"absent|copies|lag|redundancy|refused|transfer"} > 0
+          evensong_disk_machine_problems{kind=~"absent|copies|lag|redundancy|refused|saved|transfer"} > 0
             and ignoring (kind) evensong_data_commits == 1
         for: 15m
         labels: {severity: warning}

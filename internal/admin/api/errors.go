@@ -28,7 +28,7 @@ type Error struct {
 	Code string `json:"code"`           // one of the constants, for programs
 	Text string `json:"error"`          // a sentence for operators
 	Next string `json:"next,omitempty"` // advice
-	// Reason tells errors with the same code apart, for programs. It is ReasonUnknownPath or empty.
+	// Reason tells errors with the same code apart, for programs. It may be empty.
 	Reason string `json:"reason,omitempty"`
 	// Cause is for callers inside the daemon's process. It may be nil.
 	Cause error `json:"-"`
@@ -54,6 +54,9 @@ func (e *Error) For(r advice.Reader) string { return e.Worded(r).Error() }
 
 // ReasonUnknownPath comes with CodeNotFound if this release does not have the path.
 const ReasonUnknownPath = "unknown path"
+
+// ReasonWaiting comes with CodeUnavailable while the removal of a voter waits for stores. The caller repeats it.
+const ReasonWaiting = "waiting"
 
 // Error returns the sentence and the advice.
 func (e *Error) Error() string {

@@ -62,6 +62,7 @@ func preview(w io.Writer, s *api.Status, r *api.Recovery) error {
 		return err
 	}
 	fmt.Fprintln(w, lost)
+	writeStores(w, s)
 	if names := missingVoters(d); names != "" {
 		fmt.Fprintf(w, "First check the network to %s. If they still run, stop them: "+
 			"they would continue with other data.\n", names)
@@ -94,6 +95,17 @@ func writeCopies(w io.Writer, d *api.DataState) error {
 	}
 	fmt.Fprintln(tw)
 	return tw.Flush()
+}
+
+// writeStores says how far the stores of each disk machine are behind, as far as this daemon's copy knows.
+func writeStores(w io.Writer, s *api.Status) {
+	if s.Data.DiskMachines == nil {
+		return
+	}
+	for _, o := range s.Data.DiskMachines.Machines {
+		fmt.Fprintf(w, "\nthe stores of disk machine %q in space %q, at their last reports to %s:\n  %s\n\n",
+			o.Name, o.Space, s.Name, strings.Join(o.Behind(), "\n  "))
+	}
 }
 
 // missingVoters names the voters that are not connected.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/disklog"
 )
 
 func TestLosses(t *testing.T) {
@@ -65,6 +66,21 @@ func TestPreviewFindsNames(t *testing.T) {
 		_, err := losses(s, &api.Recovery{From: from})
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", from, err, want)
+		}
+	}
+}
+
+func TestPreviewSaysHowFarStoresAreBehind(t *testing.T) {
+	o := disklog.Overview{Space: "s", Name: "db", Trimmed: 250, Absent: []string{"b"}}
+	o.Stores = []disklog.StoreOverview{{Name: "a", Index: 300}, {Name: "c", Index: 100}}
+	s := &api.Status{Name: "c"}
+	s.Data.Choices = []api.DataCopy{{Name: "c", Began: time.Unix(1, 0), Newest: true}}
+	s.Data.DiskMachines = &api.DiskMachines{Machines: []disklog.Overview{o}}
+	var out strings.Builder
+	_ = preview(&out, s, &api.Recovery{From: "c"})
+	for _, want := range []string{`"c" was 200 operations behind, and CANNOT CATCH UP`, `"b" did not run`} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("the preview lacks %q:\n%s", want, &out)
 		}
 	}
 }

@@ -4,13 +4,16 @@ package monitor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"text/tabwriter"
+	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
 	"evensong/internal/cli"
+	"evensong/internal/shared/jitter"
 )
 
 // ask calls f with a daemon, which may wait a few seconds for the others. It gives a refusal its exit status.
@@ -42,7 +45,7 @@ func Voters(ctx context.Context, r Reach, o Output, w io.Writer) error {
 // writeVoters prints the table of voters.
 func writeVoters(w io.Writer, voters []api.DataVoter) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(tw, "VOTER\tCOMPLETE")
+	fmt.Fprintln(tw, "VOTER\tCOMPLETE\tMAY STOP")
 	for _, v := range voters {
 		complete := "no"
 		switch {
@@ -54,17 +57,46 @@ func writeVoters(w io.Writer, voters []api.DataVoter) error {
 			complete = "no: it does not count toward the quorum until it has connected"
 		case v.Outdated:
 			complete = "no: its release cannot apply the data's format; upgrade it"
+		case v.Store != "":
+			complete = "no: " + v.Store
 		case v.CannotWrite():
 			complete = "no: its disk " + v.Disk
 		}
-		fmt.Fprintf(tw, "%s\t%s\n", v.Name, complete)
+		mayStop := "unknown"
+		switch {
+		case v.MayStop:
+			mayStop = "yes"
+		case v.MustStay != "":
+			mayStop = "no: " + v.MustStay
+		}
+		fmt.Fprintf(tw, "%s\t%s\t%s\n", v.Name, complete, mayStop)
 	}
 	return tw.Flush()
 }
 
-// ChangeVoters adds or removes a voter.
-func ChangeVoters(ctx context.Context, r Reach, v api.VoterChange, w io.Writer) error {
-	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (api.Done, error) { return c.ChangeVoters(ctx, v) }, w)
+// progressPause is the least time between two lines about a removal that waits.
+const progressPause = 5 * time.Second
+
+// ChangeVoters adds or removes a voter. While a removal waits for stores, it tells progress why, until the timeout.
+func ChangeVoters(ctx context.Context, r Reach, v api.VoterChange, w, progress io.Writer) error {
+	return Command(ctx, r, func(c *admin.Client, ctx context.Context) (api.Done, error) {
+		var waiting error
+		for told := (time.Time{}); ; jitter.Sleep(ctx, time.Second/4) {
+			done, err := c.ChangeVoters(ctx, v)
+			e, _ := errors.AsType[*api.Error](err)
+			switch {
+			case waiting != nil && err != nil && ctx.Err() != nil:
+				return done, fmt.Errorf("timed out (--timeout), so keep %s running, and repeat the command: %w",
+					v.Remove, waiting)
+			case e == nil || e.Reason != api.ReasonWaiting:
+				return done, err
+			case time.Since(told) >= progressPause:
+				told = time.Now()
+				_, _ = fmt.Fprintln(progress, err) // the result follows
+			}
+			waiting = err
+		}
+	}, w)
 }
 
 // Command sends a command to a daemon, and prints its answer.

@@ -14,7 +14,7 @@ import (
 	"evensong/internal/proto/update"
 )
 
-// The log has these keys beside update.BornKey, update.BaseKey, update.VersionKey, RosterKey and the operations.
+// These keys of the log belong to no other file.
 const (
 	// StoreKey and an ID name the ephemeral entry of a running store.
 	StoreKey = "!store/"

@@ -10,6 +10,10 @@
 //	store.go        each running program describes its store in an ephemeral entry, a [Store]
 //	log.go          a [Log] is a program's view of the base, the head and the entries
 //	roster.go       the [Roster] says which stores count as copies, and when it changes
+//	copies.go       how many stores a trim needs, and whether an operator has chosen that
+//	identities.go   which store a name of the roster has, so that a new name replaces its old one
+//	terms.go        whether the log includes a store whose next operations it has dropped
+//	stopping.go     which members are complete, may stop, and may be removed
 //	refused.go      a refused program leaves a note for operators
 //	writes.go       the transactions that change the base and the roster
 //	opening.go      whether a store may follow the log, and when a log or an epoch begins

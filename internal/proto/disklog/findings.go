@@ -32,12 +32,13 @@ const (
 	KindAbsent     = "absent"     // a member has no running store, but trims are possible
 	KindCopies     = "copies"     // a minority of the members suffices for a trim
 	KindRefused    = "refused"    // the last store of a member was refused
+	KindSaved      = "saved"      // a member has saved its store before a transfer
 )
 
 // Kinds lists all kinds of findings.
 var Kinds = []string{
 	KindWaiting, KindTransfer, KindHung, KindLag, KindDiverged, KindFull, KindRedundancy, KindAbsent, KindCopies,
-	KindRefused,
+	KindRefused, KindSaved,
 }
 
 const (
@@ -54,7 +55,7 @@ func (o *Overview) judge(l *Log) []Finding {
 		found = []Finding{o.judgeResults(), o.judgeApply(), o.judgeTransfers(l), o.judgeLag(l), o.judgeTrims(l),
 			o.judgeCopies(l)}
 	}
-	found = append(found, o.judgeRefusals(l))
+	found = append(found, o.judgeRefusals(l), o.judgeSaved())
 	found = slices.DeleteFunc(found, func(f Finding) bool { return f.Kind == "" })
 	for i := range found {
 		found[i].Text = fmt.Sprintf("disk machine %q in space %q: %s", o.Name, o.Space, found[i].Text)
@@ -144,7 +145,9 @@ func (o *Overview) judgeTransfers(l *Log) Finding {
 	switch {
 	case Donors(&l.Base, l.Stores, l.Base.Index) == nil:
 		f.Next = fmt.Sprintf("no running store can send a snapshot; start a member whose store has index %d or more, "+
-			"and keep all stores. If all are lost, delete the state machine, and restore a backup", l.Base.Index)
+			"and keep all stores. If all such stores are lost, delete the state machine, and for the member with the "+
+			"newest remaining store, %s. Restore a backup only if it is newer than that store", l.Base.Index,
+			o.remedy(advice.AdoptStore, "MEMBER"))
 		f.Failure = true
 	case slices.ContainsFunc(l.Stores, func(s Store) bool { return s.State == Receiving }):
 		f.Next = "wait for the transfer, and stop no other member meanwhile"
@@ -212,9 +215,13 @@ func (o *Overview) judgeCopies(l *Log) Finding {
 	if o.Copies >= needed {
 		return Finding{}
 	}
+	next := fmt.Sprintf("to keep %d copies, %s", needed, o.remedy(advice.SetCopies, strconv.Itoa(needed)))
+	if len(members) == len(l.Roster.Names) {
+		next = "to return to the default of a majority, which is 0 in Go, " + o.remedy(advice.SetCopies, "default")
+	}
 	return Finding{KindCopies, nil, fmt.Sprintf("Copies is %d for %d members, so the loss of a minority of their "+
 		"stores can lose acknowledged writes", o.Copies, len(members)),
-		fmt.Sprintf("to keep %d copies, %s", needed, o.remedy(advice.SetCopies, strconv.Itoa(needed))), false}
+		next, false}
 }
 
 func (o *Overview) judgeRefusals(l *Log) Finding {
@@ -231,6 +238,25 @@ func (o *Overview) judgeRefusals(l *Log) Finding {
 	}
 	return f
 }
+
+func (o *Overview) judgeSaved() Finding {
+	var f Finding
+	var files []string
+	for _, s := range o.Stores {
+		if s.Saved != "" {
+			f.Members, files = append(f.Members, s.Name), append(files, fmt.Sprintf("%q has %q", s.Name, s.Saved))
+		}
+	}
+	if files != nil {
+		f.Kind, f.Next = KindSaved, SavedAdvice
+		f.Text = "members have saved stores that may have the only copy of acknowledged writes: " + some(files)
+	}
+	return f
+}
+
+// SavedAdvice follows the name of a file with a store that a transfer has replaced.
+const SavedAdvice = "restore that backup in a test cluster, and compare the data. Then move the file out of " +
+	"DiskConfig.Dir, or delete it"
 
 func (o *Overview) removalAdvice() string {
 	return "If a member is gone for good, remove its voter, or " + o.remedy(advice.RemoveStore, "MEMBER")

@@ -38,6 +38,12 @@ type Log struct {
 	Restore      Restore
 	HasRoster    bool // false: an import has written the log, or only programs of release 0.7.0 have opened it
 
+	choice       int  // the value of CopiesKey
+	hasChoice    bool // the log has that key
+	identities   map[string]identity
+	terms        []term
+	termsVersion uint64
+
 	refused    map[string]refusalNote // by the name of the member
 	origin     update.Epoch           // the value of OriginKey
 	atWatched  Point
@@ -46,7 +52,7 @@ type Log struct {
 }
 
 // Set handles an entry that is no operation. It ignores unknown keys.
-func (l *Log) Set(key string, value []byte, version uint64) error {
+func (l *Log) Set(key string, value []byte, version uint64) (err error) {
 	switch {
 	case key == update.BornKey:
 		l.Born = version
@@ -56,13 +62,18 @@ func (l *Log) Set(key string, value []byte, version uint64) error {
 		origin, _ := strconv.ParseUint(string(value), 10, 64) // any other value begins a new epoch, which is safe
 		l.origin = update.Epoch(origin)
 	case key == RosterKey:
-		roster, err := ParseRoster(value)
-		l.Roster, l.HasRoster = roster, err == nil
-		return err
+		l.Roster, err = ParseRoster(value)
+		l.HasRoster = err == nil
+	case key == CopiesKey:
+		l.choice, err = parseChoice(value)
+		l.hasChoice = err == nil
+	case key == identitiesKey:
+		l.identities, err = parseIdentities(value)
+	case key == TermsKey:
+		l.terms, err = parseTerms(value)
+		l.termsVersion = version
 	case key == RestoreKey:
-		var err error
 		l.Restore, err = parseRestore(value)
-		return err
 	case strings.HasPrefix(key, refusedKey):
 		if l.refused == nil {
 			l.refused = map[string]refusalNote{}
@@ -75,7 +86,7 @@ func (l *Log) Set(key string, value []byte, version uint64) error {
 		}
 		l.Stores = withStore(l.Stores, s)
 	}
-	return nil
+	return err
 }
 
 // Delete handles the deletion of a store's entry, of the note of a refusal, or of the record of a restore. It ignores

@@ -96,6 +96,7 @@ type Overview struct {
 	Name     string          `json:"name"`
 	State    string          `json:"state"`               // of the log
 	Copies   int             `json:"copies,omitempty"`    // how many stores a trim needs
+	Chosen   bool            `json:"chosen,omitempty"`    // an operator has chosen Copies; otherwise it follows the roster
 	Trimmed  uint64          `json:"trimmed"`             // the log lacks the operations up to this index
 	LogBytes uint64          `json:"log_bytes,omitempty"` // zero if no store runs
 	LogLimit uint64          `json:"log_limit,omitempty"` // of LogBytes
@@ -121,6 +122,8 @@ type StoreOverview struct {
 	Hung     uint64 `json:"hung,omitempty"`           // index of an operation whose Apply hangs
 	Local    bool   `json:"local,omitempty"`          // its program is connected to this daemon
 
+	Saved string `json:"saved,omitempty"` // a file in its directory that has a store from before a transfer
+
 	// DiffersFrom names the stores whose results put those of this one in doubt.
 	DiffersFrom []string `json:"differs_from,omitempty"`
 }
@@ -129,7 +132,7 @@ type StoreOverview struct {
 func (e *Entries) Overview(epoch update.Epoch, local update.Owner, r advice.Reader) Overview {
 	l := e.Log(epoch)
 	o := Overview{Space: e.Space, Name: e.Name, State: e.stateOf(l), Copies: l.Base.Copies, Trimmed: l.Base.Index}
-	o.reader = r
+	o.Chosen, o.reader = l.Chosen() != 0, r
 	l.Stores = slices.Clone(l.Stores)
 	slices.SortStableFunc(l.Stores, func(a, b Store) int { return cmp.Compare(a.Name, b.Name) })
 	for i := range l.Stores {
@@ -147,7 +150,7 @@ func (e *Entries) Overview(epoch update.Epoch, local update.Owner, r advice.Read
 		o.Stores[i] = StoreOverview{
 			Name: s.Name, State: s.State.String(), Index: s.Index, Synced: s.Synced, Lag: s.Lag, Received: s.Received,
 			Address: s.Address, Empty: s.IsEmpty, Hung: s.Stuck, Local: local != 0 && e.owners[s.ID] == local,
-			DiffersFrom: rivals[:min(len(rivals), maxQuoted)],
+			DiffersFrom: rivals[:min(len(rivals), maxQuoted)], Saved: s.Saved,
 		}
 		if s.State != Waiting {
 			sizes = append(sizes, s.LogSize)
@@ -187,6 +190,9 @@ func (o *Overview) Membership() string {
 		return ""
 	}
 	text := fmt.Sprintf("copies: %d", o.Copies)
+	if o.Chosen {
+		text += " (chosen)"
+	}
 	if len(o.Roster) > 0 {
 		text = "roster: " + quoted(o.Roster) + "; " + text
 	}
@@ -194,6 +200,26 @@ func (o *Overview) Membership() string {
 		text += "; refused: " + quoted(o.Refused)
 	}
 	return text
+}
+
+// Behind says how far each store was behind at its last report, for the preview of a recovery.
+func (o *Overview) Behind() (lines []string) {
+	newest := o.Trimmed
+	for _, s := range o.Stores {
+		newest = max(newest, s.Index+s.Lag)
+	}
+	for _, s := range o.Stores {
+		line := fmt.Sprintf("%q was %d operations behind", s.Name, newest-s.Index)
+		if s.Index < o.Trimmed {
+			line += fmt.Sprintf(", and CANNOT CATCH UP without another store, because the log lacks %d of them",
+				o.Trimmed-s.Index)
+		}
+		lines = append(lines, line)
+	}
+	for _, name := range o.Absent {
+		lines = append(lines, fmt.Sprintf("%q did not run; it can catch up only if it has index %d", name, o.Trimmed))
+	}
+	return lines
 }
 
 // String describes the stores in one line.

@@ -37,9 +37,6 @@ func ParseRoster(value []byte) (r Roster, err error) {
 	return r, nil
 }
 
-// Majority returns the default number of copies for so many members.
-func Majority(members int) int { return members/2 + 1 }
-
 // union returns the sorted names of several lists, each once.
 func union(lists ...[]string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
@@ -88,18 +85,6 @@ func (l *Log) FirstRoster(own []string) Roster {
 	return Roster{Names: union(own, listedBy(l.reports()))}
 }
 
-// firstCopies returns the copies of a new log. A program that asks for the majority of its own list gets the
-// roster's majority. It is zero if no program asks for any.
-func (l *Log) firstCopies(r Roster) (copies int) {
-	for _, s := range l.Stores {
-		copies = max(copies, s.Copies)
-		if len(s.Members) > 0 && s.Copies == Majority(len(s.Members)) {
-			copies = max(copies, Majority(len(r.Names)))
-		}
-	}
-	return copies
-}
-
 // Members returns the sorted names that an operator can remove.
 func (l *Log) Members() []string {
 	if l.Born == 0 {
@@ -129,6 +114,7 @@ func (l *Log) nextRoster() (next Roster, ok bool) {
 	listed := listedBy(reports)
 	entering := within(readyNames(reports), listed)
 	next = Roster{union(l.Roster.Names, entering), without(l.Roster.Removed, entering)}
+	next.Names = without(next.Names, l.formerNames(next.Names, listed, reports))
 	rest := within(next.Names, listed)
 	if len(rest) < len(next.Names) && l.mayShrinkTo(rest, reports) {
 		next.Names = rest
@@ -144,8 +130,7 @@ func readyNames(stores []Store) []string {
 // lists, and a brief entry may have listed any name.
 func (l *Log) mayShrinkTo(rest []string, reports []Store) bool {
 	running := within(namesOf(reports), l.Roster.Names)
-	hasLostList := func(s Store) bool { return len(s.Members) == 0 && s.Copies != 0 && s.Operation == "" }
-	if len(running) < Majority(len(l.Roster.Names)) || slices.ContainsFunc(reports, hasLostList) {
+	if len(running) < Majority(len(l.Roster.Names)) || slices.ContainsFunc(reports, Store.hasLostList) {
 		return false
 	}
 	holders := namesOf(durableAmong(&l.Base, rest, reports))
@@ -154,18 +139,32 @@ func (l *Log) mayShrinkTo(rest []string, reports []Store) bool {
 			holders = append(holders, s.Name)
 		}
 	}
-	return len(union(holders)) >= Majority(len(rest))
+	return len(union(holders)) >= max(Majority(len(rest)), min(l.Chosen(), len(rest)))
 }
 
-// Remove takes the name of a stopped store out of the roster.
-func (l *Log) Remove(machine, name string) (Transaction, error) {
+// ErrRuns is the obstacle to the removal of a name whose store has an entry.
+const ErrRuns = Pending("its store runs; stop that program first")
+
+// ForcedWarning names the loss that a forced removal accepts.
+const ForcedWarning = "the removed store may have the only copy of acknowledged writes; keep it"
+
+// Remove takes the name of a stopped store out of the roster. Unless it is forced, another store must have the data.
+// The warning names a loss that the removal accepts.
+func (l *Log) Remove(machine, name string, isForced bool) (t Transaction, warning string, err error) {
 	switch {
 	case l.Born == 0 || l.BaseVersion == 0:
-		return Transaction{}, errNoLog
+		return t, "", errNoLog
 	case has(namesOf(l.reports()), name):
-		return Transaction{}, Pending("its store runs; stop that program first")
+		return t, "", ErrRuns
 	case !has(l.Members(), name):
-		return Transaction{}, fmt.Errorf("it has no such member; its members are [%s]", quoted(l.Members()))
+		return t, "", fmt.Errorf("it has no such member; its members are [%s]", quoted(l.Members()))
+	}
+	warning, err = l.mayGiveUp()
+	if err != nil && !isForced {
+		return t, "", err
+	}
+	if err != nil {
+		warning = ForcedWarning
 	}
 	old := l.Roster
 	if !l.HasRoster {
@@ -174,15 +173,7 @@ func (l *Log) Remove(machine, name string) (Transaction, error) {
 	gone := []string{name}
 	removed := append(without(old.Removed, gone), name)
 	next := Roster{without(old.Names, gone), removed[max(len(removed)-maxRemoved, 0):]}
-	return l.setRoster(machine, next, gone), nil
-}
-
-// copiesFor returns the copies for the next roster. They follow it if they are the majority of the present one.
-func (l *Log) copiesFor(next Roster) int {
-	if l.HasRoster && l.Base.Copies == Majority(len(l.Roster.Names)) {
-		return Majority(len(next.Names))
-	}
-	return l.Base.Copies
+	return l.setRoster(machine, next, gone), warning, nil
 }
 
 // countsAll reports whether stores outside the roster count as copies, too.

@@ -103,7 +103,7 @@ func TestRemove(t *testing.T) {
 	for _, x := range [][2]string{{"a", "stop that program"}, {"z", "no such member"}, {"b", "acd 2"}, {"c", "ad 2"},
 		{"c", "no such member"}, {"d", "a 1"}} {
 		size := len(l.Roster.Encode())
-		change, err := l.Remove("m", x[0])
+		change, _, err := l.Remove("m", x[0], false)
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = perform(t, l, change)

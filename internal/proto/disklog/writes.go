@@ -4,7 +4,6 @@ package disklog
 
 import (
 	"errors"
-	"fmt"
 	"strconv"
 
 	"evensong/internal/proto/update"
@@ -51,25 +50,6 @@ func (l *Log) SameBase(machine string) []update.Check {
 func (b *Base) Writes(machine string, position uint64) []update.Write {
 	value := b.Encode(position)
 	return []update.Write{Put(machine, update.BaseKey, value), Put(machine+update.SnapshotSuffix, update.HeadKey, value)}
-}
-
-func (l *Log) withCopies(machine string, copies int) Transaction {
-	base := l.Base
-	base.Copies = copies
-	return Transaction{l.SameBase(machine), base.Writes(machine, l.BasePosition)}
-}
-
-// SetCopies changes the number of copies. It must not exceed the number of running stores.
-func (l *Log) SetCopies(machine string, copies int) (Transaction, error) {
-	switch running := len(l.Stores); {
-	case l.Born == 0 || l.BaseVersion == 0:
-		return Transaction{}, errNoLog
-	case running == 0:
-		return Transaction{}, errors.New("no store runs; start the members first")
-	case copies < 1 || copies > running:
-		return Transaction{}, fmt.Errorf("%d stores run, so use 1 to %d copies, and not %d", running, running, copies)
-	}
-	return l.withCopies(machine, copies), nil
 }
 
 // setRoster replaces the roster, and forgets the refusals of the sorted names that leave. It always writes the base, so

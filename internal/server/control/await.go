@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 )
@@ -76,22 +77,22 @@ func (c *Control) AwaitUpdates(ctx context.Context) error {
 // is a voter already may be added again. A daemon that stays away for searchTime is an error: its name may be wrong.
 func (c *Control) AwaitVoters(ctx context.Context, v api.VoterChange) error {
 	var awaySince time.Time
-	var short string
+	r := &removal{Control: c, isForced: v.Force}
 	var isKnown, isProposed bool
 	err := await(ctx, func() (bool, error) {
 		err := c.AwaitUpdates(ctx)
 		if err == nil && !isKnown { // only once, so that a repetition cannot remove a second voter with a similar name
-			short, isKnown, err = c.findDaemon(ctx, cmp.Or(v.Add, v.Remove))
+			r.short, isKnown, err = c.findDaemon(ctx, cmp.Or(v.Add, v.Remove))
 		}
 		if err != nil {
 			return true, err
 		}
-		_, err = c.changeVoters(ctx, v, short)
+		err = c.changeVoters(ctx, v, r)
 		isProposed = isProposed || errors.Is(err, errNotAgreed)
 		isListed := errors.Is(err, replica.ErrVotes) || (isProposed && errors.Is(err, replica.ErrNoVoter))
 		if err == nil || isListed {
 			isProposed = true
-			err = c.checkSettled(ctx, v.Add, short)
+			err = c.checkSettled(ctx, v.Add, r.short)
 		}
 		if !errors.Is(err, replica.ErrAway) {
 			awaySince = time.Time{}
@@ -102,14 +103,10 @@ func (c *Control) AwaitVoters(ctx context.Context, v api.VoterChange) error {
 		}
 		return time.Since(awaySince) >= searchTime, err
 	})
-	if err != nil || v.Add != "" {
-		return err
+	if v.Add == "" {
+		_, err = r.finish(ctx, v.Remove, err)
 	}
-	err = c.leaveRosters(ctx, short)
-	if err != nil {
-		return advice.Errorf("it is no voter, but %w", err)
-	}
-	return nil
+	return err
 }
 
 var errIncomplete = errors.New("the new voter is still copying the data")
@@ -132,6 +129,8 @@ func (c *Control) checkSettled(ctx context.Context, added, short string) error {
 			why = fmt.Errorf("%w, but cannot write it; check its disk", errIncomplete)
 		case !slices.ContainsFunc(m.DataVoters(), isComplete):
 			why = errIncomplete
+		default:
+			why = checkStores(clusterOf(m), short)
 		}
 	})
 	if err != nil {
@@ -140,11 +139,23 @@ func (c *Control) checkSettled(ctx context.Context, added, short string) error {
 	return why
 }
 
+// checkStores fails while a store of a voter is becoming complete. It ignores a store that does not run, because the
+// voter's program may open that only after it has added itself.
+func checkStores(cluster *disklog.Cluster, short string) error {
+	for i, s := range cluster.Standings() {
+		if cluster.Voters[i].Name == short && s.Copying != "" {
+			return fmt.Errorf("%w of the %s", errIncomplete, s.Copying)
+		}
+	}
+	return nil
+}
+
 // isTransient reports whether a change of the voters can succeed later without an operator.
 func isTransient(err error) bool {
 	transient := []error{errNotAgreed, errIncomplete, context.DeadlineExceeded,
 		replica.ErrNotStarted, replica.ErrCopying, replica.ErrChanging, replica.ErrNoMajority}
-	return slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
+	_, isPending := errors.AsType[disklog.Pending](err)
+	return isPending || slices.ContainsFunc(transient, func(e error) bool { return errors.Is(err, e) })
 }
 
 // AwaitRecovery recovers the data, and waits until the daemon accepts updates. No operator has seen a preview, so the

@@ -24,6 +24,7 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/groups"
 	"evensong/internal/proto/membership"
@@ -57,6 +58,7 @@ type state struct {
 	// These texts become the Reason, Refusal and Unready of data.
 	waiting, refusal, unready advice.Text
 
+	cluster    *disklog.Cluster
 	disks      dataserver.DiskLogs
 	disksSince time.Duration // see Host.DiskMachinesSince
 }
@@ -68,7 +70,7 @@ func (c *Control) read(ctx context.Context) (st state, err error) {
 			Status: m.Status(now), now: now, cfg: *c.host.Config(), slow: []api.Session{}, data: c.host.DataState(m),
 			targets: c.host.Targets(), streams: c.host.Streams(),
 		}
-		st.auth = m.DataUsage().Auth
+		st.auth, st.cluster = m.DataUsage().Auth, clusterOf(m)
 		st.disks, st.disksSince = m.DataUsage().Disks, c.host.DiskMachinesSince()
 		st.waiting, st.refusal = m.WhyWaiting(), m.WhyRefusing()
 		st.unready = m.DataUnready(now)
@@ -92,6 +94,7 @@ func (c *Control) StatusFor(ctx context.Context, r advice.Reader) (api.Status, e
 	}
 	st.data.Reason, st.data.Refusal = st.waiting.For(r), st.refusal.For(r)
 	st.data.Unready = st.unready.For(r)
+	describeStandings(&st)
 	st.data.DiskBytes = c.diskSize.get(func() int64 { return disk.Bytes(st.cfg.StateDir) })
 	a := c.cfg.Load()
 	st.data.UnfinishedImport = st.auth.HasImportMark()

@@ -4,23 +4,19 @@ package control
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
-	"evensong/internal/proto/advice"
-	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/disklog"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
-	"evensong/internal/proto/update"
 	"evensong/internal/server/config"
+	"evensong/internal/shared/inproc"
 )
-
-// listTime is how long programs whose members follow the voters need to take a name out of their rosters.
-const listTime = 2500 * time.Millisecond
 
 // VoterNames returns the long names of the voters, once the daemons have agreed on them.
 func (c *Control) VoterNames(ctx context.Context) (names []string, err error) {
+	inproc.ListsVoters(ctx)
 	var logs []*disklog.Entries
 	for isKnown := false; !isKnown; {
 		err = c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
@@ -63,64 +59,40 @@ func memberFor(members []string, short string) string {
 	return members[i]
 }
 
-// leaveRosters takes a removed voter out of the rosters of the disk machines, if its store is down. It waits for the
-// lease of a store that has just died, and for the programs that follow the voters, because an operator may stop that
-// member next. The error names a machine that has failed.
-func (c *Control) leaveRosters(ctx context.Context, short string) error {
-	for began := time.Now(); ; {
-		patience := listTime
-		var st state
-		err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
-			st.disks = m.DataUsage().Disks
-			if _, isConnected := m.Member(short); !isConnected {
-				patience = max(patience, time.Duration(c.host.DataState(m).Lease)+time.Second/2)
-			}
-		})
-		if err != nil {
-			return err
-		}
-		isRunning := false
-		for _, e := range st.disks.Logs {
-			failure := c.leaveRoster(ctx, e, e.Log(st.disks.Epoch), short)
-			if _, ok := errors.AsType[disklog.Pending](failure); ok {
-				isRunning = true
-			} else if failure != nil {
-				err = advice.Errorf("the roster of the disk machine %q in space %q may still have it: %w; use %s",
-					e.Name, e.Space, failure, advice.RemoveStore)
-			}
-		}
-		isOver := (err == nil && !isRunning) || time.Since(began) >= patience
-		if isOver || pause(ctx, 10*agreePause) != nil {
-			return err
-		}
+// Identity returns the values for the entries of the embedding program's stores. They are zero if ctx or the daemon
+// has ended.
+func (c *Control) Identity(ctx context.Context) (name string, run uint32) {
+	var me evs.ProcID
+	if c.host.Read(ctx, func(m *node.Machine, now time.Duration) { me = m.Status(now).Me }) != nil {
+		return "", 0
 	}
+	return me.Name, uint32(me.Inc)
 }
 
-// leaveRoster makes one attempt for one disk machine.
-func (c *Control) leaveRoster(ctx context.Context, e *disklog.Entries, l *disklog.Log, short string) error {
-	members := l.Members()
-	name := memberFor(members, short)
-	if !l.HasRoster || !slices.Contains(members, name) {
-		return nil
+// clusterOf returns the voters and the stores. It must be called in the loop, and all goroutines may read its result.
+func clusterOf(m *node.Machine) *disklog.Cluster {
+	disks := m.DataUsage().Disks
+	cluster := &disklog.Cluster{Logs: disks.Logs, Epoch: disks.Epoch, Runs: map[string]uint32{}, Short: config.ShortName}
+	for _, v := range m.DataVoters() {
+		cluster.Voters = append(cluster.Voters, disklog.Voter{Name: v.Name, HasLog: v.Complete})
 	}
-	t, err := l.Remove(e.Name, name)
-	if err != nil {
-		return err
-	}
-	r := datajson.Request{Do: datajson.DoTransact, Space: e.Space}
-	for _, k := range t.Checks {
-		r.If = append(r.If, datajson.Condition{Map: k.Object, Key: k.Key, Version: &k.Version, Machine: true})
-	}
-	for _, w := range t.Writes {
-		step := datajson.Step{Do: datajson.DoPut, Map: w.Object, Key: w.Key, Bytes: w.Value, Machine: true}
-		if w.Do == update.WriteDelete {
-			step.Do = datajson.DoDelete
+	if conf := m.Configuration(); conf != nil {
+		for _, p := range conf.Members {
+			cluster.Runs[p.Name] = uint32(p.Inc)
 		}
-		r.Then = append(r.Then, step)
 	}
-	a, err := c.Data(ctx, r)
-	if err == nil && a.Outcome != datajson.Done {
-		return errors.New(a.Text)
+	return cluster
+}
+
+// describeStandings adds the stores to the state of the voters.
+func describeStandings(st *state) {
+	for i, s := range st.cluster.Standings() {
+		v := &st.data.Voters[i]
+		if v.Complete {
+			v.Complete, v.Store = s.Lacking == "", s.Lacking
+		}
+		if st.data.Commits {
+			v.MayStop, v.MustStay = s.MustStay == "", s.MustStay
+		}
 	}
-	return err
 }

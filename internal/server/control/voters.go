@@ -14,6 +14,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
+	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/host"
@@ -25,6 +26,7 @@ const (
 	agreeTime     = 3 * time.Second // to wait for the outcome, in addition to the delay that the replica expects
 	mostAgreeTime = 9 * time.Second // with that delay; a request ends after 10 s
 	agreePause    = 10 * time.Millisecond
+	rosterTime    = 8 * time.Second // that a request waits for the rosters
 	// hearTime after its start, a daemon has heard distant peers that are too old, and refuses a recovery.
 	hearTime = time.Second
 )
@@ -39,29 +41,48 @@ func (c *Control) ChangeVoters(ctx context.Context, v api.VoterChange) (api.Done
 	if err != nil {
 		return api.Done{}, err
 	}
-	done, err := c.changeVoters(ctx, v, short)
-	if err != nil || v.Add != "" {
-		return done, err
+	r := &removal{Control: c, short: short, isForced: v.Force}
+	err = c.changeVoters(ctx, v, r)
+	if v.Add != "" {
+		return api.Done{Text: v.Add + " is a voter"}, err
 	}
-	err = c.leaveRosters(ctx, short)
-	if err != nil {
-		done.Text += ", but " + err.Error()
+	ctx, cancel := context.WithTimeout(ctx, rosterTime)
+	defer cancel()
+	done, err := r.finish(ctx, v.Remove, err)
+	if _, isPending := errors.AsType[disklog.Pending](err); isPending {
+		return done, &api.Error{Code: api.CodeUnavailable, Reason: api.ReasonWaiting, Text: withoutTimeout(err)}
 	}
-	return done, nil
+	if errors.Is(err, disklog.ErrLastCopy) {
+		err = refusal(v.Remove, err)
+	}
+	return done, err
 }
 
-// changeVoters is ChangeVoters for the daemon with a short name.
-func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short string) (api.Done, error) {
-	name, change, done := v.Add, (*node.Machine).AddVoter, v.Add+" is a voter"
-	if v.Add == "" {
-		name, change, done = v.Remove, (*node.Machine).RemoveVoter, v.Remove+" is no longer a voter"
-	}
+// withoutTimeout returns the reason of a wait.
+func withoutTimeout(err error) string {
+	return strings.Replace(err.Error(), context.DeadlineExceeded.Error()+": ", "", 1)
+}
+
+// changeVoters proposes a change, and waits a few seconds for it. r has the daemon's short name, also for an addition.
+func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, r *removal) error {
+	name, short := cmp.Or(v.Add, v.Remove), r.short
 	var blocked advice.Text
 	over, err := c.agree(ctx, name, func(m *node.Machine, now time.Duration, fx *host.Effects) error {
 		if len(m.Replica().VoterStates()) == 0 {
 			return advice.Errorf("%s", m.WhyWaiting()) // it names the setting for the first voters
 		}
-		return change(m, now, short, fx)
+		if v.Add != "" {
+			return m.AddVoter(now, short, fx)
+		}
+		isLeaving := func(s replica.VoterState) bool { return s.Name == short }
+		if voters := m.Replica().VoterStates(); m.DataStatus().Commits && len(voters) > 1 &&
+			slices.ContainsFunc(voters, isLeaving) { // otherwise the replica refuses
+			err := r.check(clusterOf(m))
+			if err != nil {
+				return err
+			}
+		}
+		return m.RemoveVoter(now, short, fx)
 	}, func(m *node.Machine) bool {
 		r := m.Replica()
 		blocked = advice.Text{}
@@ -79,7 +100,7 @@ func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, short str
 		err = api.Advise(api.CodeUnavailable, errNotAgreed,
 			advice.Textf("the change of the voters is pending, because %s", blocked), advice.Text{})
 	}
-	return api.Done{Text: done}, err
+	return err
 }
 
 // RecoverData implements admin.Daemon.

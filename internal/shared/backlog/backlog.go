@@ -33,6 +33,7 @@ type Step struct {
 	Entry      []byte
 	Operations int    // in the entry
 	Updates    uint64 // how many updates the program had received when this was the head
+	Term       uint64 // of the log when the program received the step
 }
 
 func (s *Step) size() int { return headerBytes + len(s.Entry) }

@@ -18,8 +18,8 @@ import (
 
 // A step has this form in a file. The checksum covers all bytes after it.
 //
-//	checksum 4 · length of the entry 4 · operations 4 · version 4 · index 8 · chain 8 · updates 8 · entry
-const headerBytes = 40
+//	checksum 4 · length of the entry 4 · operations 4 · version 4 · index 8 · chain 8 · updates 8 · term 8 · entry
+const headerBytes = 48
 
 const (
 	filePrefix  = ".evensong-backlog-"
@@ -85,7 +85,7 @@ func headerOf(s *Step) (header [headerBytes]byte) {
 	for _, n := range []int{len(s.Entry), s.Operations, s.Version} {
 		b = binary.BigEndian.AppendUint32(b, uint32(n))
 	}
-	for _, n := range []uint64{s.Index, s.Chain, s.Updates} {
+	for _, n := range []uint64{s.Index, s.Chain, s.Updates, s.Term} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	binary.BigEndian.PutUint32(b, crc32.Update(crc32.Checksum(b[4:], castagnoli), castagnoli, s.Entry))
@@ -129,6 +129,7 @@ func readStep(r io.Reader) (s Step, err error) {
 	s.Index = fields.Uint64()
 	s.Chain = fields.Uint64()
 	s.Updates = fields.Uint64()
+	s.Term = fields.Uint64()
 	if length > 0 {
 		s.Entry = make([]byte, length)
 		_, err = io.ReadFull(r, s.Entry)

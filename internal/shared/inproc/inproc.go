@@ -12,6 +12,7 @@ import (
 	"context"
 	"log/slog"
 	"net"
+	"sync/atomic"
 
 	"evensong/internal/shared/shm"
 )
@@ -21,6 +22,9 @@ const Address = "evensong://unix:in-memory"
 
 // Daemon is an embedded daemon, as one of its spaces sees it.
 type Daemon struct {
+	// Name is the daemon's short name, and Run differs after each of its starts.
+	Name string
+	Run  uint32
 	// Dial opens a connection. It ignores the network and the address.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Page returns the daemon's page for latest reads.
@@ -49,6 +53,20 @@ type Options interface {
 // Option returns an option that calls UseDaemon. O is replicated.Option, which this package cannot import.
 func Option[O ~func(P), P Options](d *Daemon) O {
 	return func(o P) { o.UseDaemon(d) }
+}
+
+type votersKey struct{}
+
+// WatchVoters returns a context for DiskConfig.ListMembers. A call of ListsVoters with it sets the flag.
+func WatchVoters(ctx context.Context, flag *atomic.Bool) context.Context {
+	return context.WithValue(ctx, votersKey{}, flag)
+}
+
+// ListsVoters tells the caller of DiskConfig.ListMembers that the list follows the voters.
+func ListsVoters(ctx context.Context) {
+	if flag, ok := ctx.Value(votersKey{}).(*atomic.Bool); ok {
+		flag.Store(true)
+	}
 }
 
 // A VirtualConn is a connection of package evensongtest. Its daemon runs in this process, in virtual time.

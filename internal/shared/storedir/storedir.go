@@ -1,7 +1,8 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package storedir keeps the facts about a program's store that must outlast a restart, and that must not change the
-// store itself. They are in a small JSON file beside the store, one for each state machine.
+// store itself. They are in a small JSON file beside the store, one for each state machine. The package also keeps
+// the stores that a transfer has replaced without a proof that the log includes them.
 package storedir
 
 import (
@@ -10,10 +11,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"evensong/internal/shared/durable"
 )
@@ -26,6 +29,10 @@ type Notes struct {
 
 	// Conflict is the last epoch of the daemons' data in which the store was checked after a fork.
 	Conflict uint64 `json:",omitempty"`
+
+	// Term is the last term in which the chain has confirmed the store. It outlasts the start of a transfer, which can
+	// fail.
+	Term uint64 `json:",omitempty"`
 
 	// The other fields describe the content of the store, and end when a snapshot or an operator replaces it.
 
@@ -69,7 +76,8 @@ func (n *Notes) IsBackup(mark string) bool { return n.Restore != nil && n.Restor
 // Renewed returns the notes for new content of the same store.
 func (n *Notes) Renewed(history uint64) Notes {
 	return Notes{
-		Space: n.Space, Machine: n.Machine, ID: n.ID, Conflict: n.Conflict, History: history, Generation: rand.Uint32(),
+		Space: n.Space, Machine: n.Machine, ID: n.ID, Conflict: n.Conflict, Term: n.Term,
+		History: history, Generation: rand.Uint32(),
 	}
 }
 
@@ -105,18 +113,53 @@ func Load(dir, space, machine string) (n Notes, err error) {
 func (n *Notes) Save(dir string) error {
 	text, _ := json.MarshalIndent(n, "", "\t") // it has only numbers and strings
 	path := Path(dir, n.Space, n.Machine)
-	next := path + ".next"
+	return replace(path, path+".next", func(w io.Writer) error {
+		_, err := w.Write(append(text, '\n'))
+		return err
+	})
+}
+
+// replace writes the file next, and renames it in one step that survives a power failure.
+func replace(path, next string, write func(io.Writer) error) error {
 	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(append(text, '\n'))
-	err = cmp.Or(err, f.Sync(), f.Close())
+	err = cmp.Or(write(f), f.Sync(), f.Close())
 	if err == nil {
 		err = durable.Rename(next, path)
 	}
 	if err != nil {
+		_ = os.Remove(next) // it may fill the disk
 		return err
 	}
-	return durable.SyncDir(dir)
+	return durable.SyncDir(filepath.Dir(path))
+}
+
+const savedSuffix = ".backup"
+
+func (n *Notes) prefix(dir string) string {
+	return strings.TrimSuffix(Path(dir, n.Space, n.Machine), "json")
+}
+
+// SaveStore writes a backup of the store with an index and a chain, unless that file exists. It returns the path.
+func (n *Notes) SaveStore(dir string, index, chain uint64, write func(io.Writer) error) (string, error) {
+	path := fmt.Sprintf("%s%d-%08x%s", n.prefix(dir), index, chain>>32, savedSuffix)
+	_, err := os.Stat(path)
+	if err != nil {
+		err = replace(path, n.prefix(dir)+"next", write)
+	}
+	return path, err
+}
+
+// SavedStore returns the name of one of the files of SaveStore, or an empty one if there is none.
+func SavedStore(dir, space, machine string) string {
+	prefix := filepath.Base((&Notes{Space: space, Machine: machine}).prefix(dir))
+	files, _ := os.ReadDir(dir) // the writes to the directory report its faults
+	for _, f := range files {
+		if strings.HasPrefix(f.Name(), prefix) && strings.HasSuffix(f.Name(), savedSuffix) {
+			return f.Name()
+		}
+	}
+	return ""
 }

@@ -24,8 +24,9 @@ func TestNotes(t *testing.T) {
 	// This is the stored form.
 	path := filepath.Join(dir, filepath.Base(Path("", "space", "db")))
 	stored := `{"Space": "space", "Machine": "db", "ID": 18446744073709551615, "History": 5, "Generation": 6,
-		"Differs": [7], "Forked": "mark", "Diverged": "why", "Damaged": "how", "Conflict": 8, "Unconfirmed": true}`
-	want := Notes{"space", "db", 1<<64 - 1, 8, 5, 6, []uint32{7}, "mark", true, "why", "how", nil}
+		"Differs": [7], "Forked": "mark", "Diverged": "why", "Damaged": "how", "Conflict": 8, "Term": 9,
+		"Unconfirmed": true}`
+	want := Notes{"space", "db", 1<<64 - 1, 8, 9, 5, 6, []uint32{7}, "mark", true, "why", "how", nil}
 	err = os.WriteFile(path, []byte(stored), 0o600)
 	for range 2 {
 		got, failure := Load(dir, "space", "db")

@@ -278,6 +278,7 @@ func (x *restoreTrial) live(r *memberRun, rnd *rand.Rand) {
 		return
 	}
 	defer func() { _ = space.Close() }()
+	r.check(func() { x.spaces[r] = space })
 	s := restoreStore{r.ledger, x}
 	o, err := replicated.OpenDiskMachine(r.ctx, space, diskName, s, replicated.DiskConfig{
 		Name: r.name, Members: diskMembers, Streams: mortalStreams{r.streams, r}, Dir: r.dir, LogBytes: x.logBytes,

@@ -32,12 +32,15 @@ type restoreTrial struct {
 	eraByID     map[uint64]*era // in which an operation has taken effect
 	seenPlace   place           // the highest one that a finished call has shown
 	objects     map[*memberRun]*restoreObject
+	spaces      map[*memberRun]*replicated.Space
 
 	backups []savedState
 	uploads []*upload
 	records map[string]int // how often the log has got a new record, by its host
 	tokens  map[uint64]bool
 	trap    *trap
+
+	isStranded bool // members cannot open, because a restore has lost its host
 }
 
 // A savedState is the content of a backup.
@@ -110,6 +113,7 @@ func playRestores(t *testing.T, seed uint64, seen map[string]int) {
 	x := &restoreTrial{diskTrial: newDiskTrial(), eras: map[uint64]*era{}, eraByID: map[uint64]*era{}}
 	x.first = &era{history: x.history}
 	x.last, x.objects = x.first, map[*memberRun]*restoreObject{}
+	x.spaces = map[*memberRun]*replicated.Space{}
 	x.records, x.tokens = map[string]int{}, map[uint64]bool{}
 	x.program = x.live
 	x.checkLog, x.checkState = func(*data.State) {}, x.noteRecord
@@ -208,8 +212,13 @@ func (x *restoreTrial) newUpload() *upload {
 // begin calls Restore at a member. spoil changes the stream; it may be nil.
 func (x *restoreTrial) begin(m *diskMember, u *upload, spoil func([]byte) io.Reader) *upload {
 	x.Note("restore %q at %s", u.head.Mark, m.name)
-	o, r := x.objectOf(m), m.run
+	r := m.run
+	var space *replicated.Space
+	if !x.isStranded {
+		x.awaitOpen(m)
+	}
 	x.Locked(func() {
+		space = x.spaces[r]
 		x.uploads = append(x.uploads, u)
 		u.head.Upload, u.recordsBefore = len(x.uploads), x.records[m.name]
 	})
@@ -226,7 +235,7 @@ func (x *restoreTrial) begin(m *diskMember, u *upload, spoil func([]byte) io.Rea
 		defer close(u.done)
 		ctx, cancel := context.WithTimeout(r.ctx, scenario.Patience/2)
 		defer cancel()
-		err := o.Restore(ctx, from)
+		err := space.Restore(ctx, diskName, from)
 		x.Note("Restore at %s returns %v", m.name, err)
 		r.check(func() { x.judge(u, err) })
 	})
@@ -392,8 +401,15 @@ func (x *restoreTrial) loseHost(m []*diskMember) {
 		x.kill(m[1], true)
 		x.start(m[1], false)
 		x.Count("stranded")
+		time.Sleep(30 * time.Second)
+		x.Locked(func() {
+			if m[1].run.isOpen {
+				x.Violate("STRANDED", "%s opens with the state from before the restore", m[1].name)
+			}
+		})
 	}
-	x.Await("STRANDED", m[1].name+" is open", func() bool { return m[1].run.isOpen })
+	x.isStranded = true
+	defer func() { x.isStranded = false }()
 	if x.Rand.IntN(2) == 0 {
 		x.checkStranded(m[2])
 		u := x.newUpload()
