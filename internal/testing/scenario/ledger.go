@@ -3,16 +3,23 @@
 package scenario
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
+
+	"evensong/internal/shared/backupfile"
 )
 
 // A ledger checks the promise to an operator. It knows the results of the calls and the contents of the stores, and
 // asks the product nothing.
 //
-//	KEPT    each acknowledged operation is in the end in each store, unless the operator has accepted its loss
-//	SPARED  no transfer replaces the only store with an acknowledged operation, even after the cluster has lost that
+//	KEPT    each acknowledged operation is in the end in each store, unless the operator has accepted its loss. So
+//	        it also judges the rule PERMITTED
+//	SPARED  no transfer destroys the only copy of an acknowledged operation, even after the cluster has lost that
 //	ONCE    no store has an operation twice
 //
 // The mutex of the scenario guards it, and its methods take that.
@@ -106,16 +113,6 @@ func (l *ledger) confirm(members []*member) {
 	}
 }
 
-// describeLoss names the loss of a minority of the hosts, and tells whether a survivor was still empty.
-func describeLoss(members, lost []*member) string {
-	for _, m := range members {
-		if !slices.Contains(lost, m) && m.store.Committed().Mark == "" {
-			return "the loss of hosts beside a complete voter with an empty store"
-		}
-	}
-	return "the loss of a minority of the hosts"
-}
-
 // blame names the cause for the loss of each earlier operation that a member lacks.
 func (l *ledger) blame(m *member, step string) {
 	l.markOthers(m.store.Committed().State, func(o *operation) { o.lostBy = step })
@@ -140,16 +137,38 @@ func (l *ledger) markOthers(kept []int, mark func(*operation)) {
 	}
 }
 
-// judgeTransfer checks SPARED.
-func (l *ledger) judgeTransfer(name string, store *Store[[]int], old, next []int) {
+// judgeTransfer checks SPARED. dir has the backups that the member has saved.
+func (l *ledger) judgeTransfer(name, dir string, store *Store[[]int], old, next []int) {
+	kept := slices.Clone(next)
+	files, _ := filepath.Glob(filepath.Join(dir, "*.backup"))
+	for _, path := range files {
+		file, _ := os.ReadFile(path)
+		saved, _ := readBackup(file)
+		kept = append(kept, saved...)
+	}
 	l.Lock()
 	defer l.Unlock()
 	l.Count("transfer")
 	lost := slices.DeleteFunc(l.missing(old, store), func(id int) bool { return slices.Contains(next, id) })
-	if len(lost) > 0 && !l.rollsBack {
-		l.Violate("SPARED", "a transfer replaces the only store with %d acknowledged operations, at %s; "+
-			"after a restored volume: %t, and a recovery: %t", len(lost), name, l.hasRestored.Load(), l.hasRecovered.Load())
+	switch {
+	case l.rollsBack:
+	case slices.ContainsFunc(lost, func(id int) bool { return !slices.Contains(kept, id) }):
+		l.Violate("SPARED", "a transfer replaces the only store with %d acknowledged operations, at %s", len(lost), name)
+	case len(lost) > 0:
+		l.Count("saved store")
+	case len(files) > 0 && !l.hasRestored.Load() && !l.hasRecovered.Load():
+		l.Count("needlessly saved store")
 	}
+}
+
+// readBackup returns the operations in a backup.
+func readBackup(file []byte) ([]int, error) {
+	var saved Content[[]int]
+	r, err := backupfile.NewReader(bytes.NewReader(file))
+	if err == nil {
+		err = json.NewDecoder(r).Decode(&saved)
+	}
+	return saved.State, err
 }
 
 // judge checks KEPT and ONCE. served is the state of a member that serves. If it is nil, any store counts.

@@ -85,13 +85,15 @@ func (o *operator) launch(h *rig.Host) {
 	running, stop := context.WithCancel(alive)
 	r.stop, r.kill, m.run = stop, kill, r
 	store, name := listStore{m.store.Open(alive)}, m.name
-	store.Replacing = func(old, next Content[[]int]) { o.ledger.judgeTransfer(name, store.Store, old.State, next.State) }
 	dir, rnd := o.Dir(h), rand.New(rand.NewPCG(o.Rand.Uint64(), 0))
+	store.Replacing = func(old, next Content[[]int]) {
+		o.ledger.judgeTransfer(name, dir, store.Store, old.State, next.State)
+	}
 	o.Go(func(context.Context) { o.write(running, r, rnd) })
 	o.Go(func(context.Context) {
 		defer close(r.done)
 		for running.Err() == nil {
-			err := r.serve(running, store, dir)
+			err := r.serve(running, store, dir, o.copies)
 			o.Note("the database of %s is closed: %v", name, err)
 			r.isRefused.Store(errors.Is(err, replicated.ErrRefused))
 			jitter.Sleep(running, 2*time.Second)
@@ -100,7 +102,7 @@ func (o *operator) launch(h *rig.Host) {
 }
 
 // serve opens the database, and returns when its copy has stopped.
-func (r *memberRun) serve(ctx context.Context, store listStore, dir string) error {
+func (r *memberRun) serve(ctx context.Context, store listStore, dir string, copies int) error {
 	s, err := r.Open(ctx, "shop")
 	if err != nil {
 		return err
@@ -110,7 +112,7 @@ func (r *memberRun) serve(ctx context.Context, store listStore, dir string) erro
 	if err != nil {
 		return err
 	}
-	config.LogBytes = logBytes
+	config.LogBytes, config.Copies = logBytes, copies
 	db, err := replicated.OpenDiskMachine(ctx, s, "db", store, config)
 	if err != nil {
 		return err

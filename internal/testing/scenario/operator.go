@@ -24,11 +24,13 @@ const (
 // decides only by the reports of package daemon and the results of calls. Only its ledger sees the stores.
 type operator struct {
 	*Scenario
-	ledger  *ledger
-	members []*member
-	names   int         // that it has given out
-	times   Times       // of each store
-	isQuiet atomic.Bool // the members do not write
+	ledger        *ledger
+	members       []*member
+	names         int         // that it has given out
+	times         Times       // of each store
+	copies        int         // DiskConfig.Copies
+	trustsMayStop bool        // it stops a member when that may stop, and does not wait until all are complete
+	isQuiet       atomic.Bool // the members do not write
 
 	backup      *backup  // nil: there is none since the last change of the members or restore of volumes
 	sinceRepair []string // the steps since a host has gone to repair
@@ -44,18 +46,15 @@ type step struct {
 }
 
 // Operate is a story in which an operator takes random steps, while the members write. The cluster must serve in the
-// end, unless it has had a recovery or a restored volume. The type ledger has the other rules.
+// end, after the remedies that its status names. The type ledger has the other rules.
 func (s *Scenario) Operate(steps int) {
-	o := &operator{Scenario: s, ledger: &ledger{Scenario: s, stores: map[*Store[[]int]]bool{}}}
-	s.launch, s.KillPrograms = o.launch, o.kill
-	// The size of the database decides how long a transfer takes.
-	o.times = Times{Sync: s.UpTo(100 * time.Millisecond), Copy: []time.Duration{1, 5, 20}[s.Rand.IntN(3)] * time.Second}
-	for range []int{1, 3, 3, 3, 3, 5}[s.Rand.IntN(6)] {
-		o.install()
+	members, copies := []int{1, 3, 3, 3, 3, 5}[s.Rand.IntN(6)], 0
+	if members >= 3 && s.Rand.IntN(3) == 0 {
+		copies = 3 // more than a minority of the most members
 	}
-	s.Heal()
-	s.Require(o.awaitService(), "LIVE", "the new cluster does not serve")
-	time.Sleep(15 * time.Second / time.Duration(len(o.members))) // until the daemons have trimmed the log
+	// The size of the database decides how long a transfer takes.
+	o := s.newOperator(members, copies, []time.Duration{1, 5, 20}[s.Rand.IntN(3)]*time.Second)
+	o.trustsMayStop = s.Rand.IntN(2) == 0
 	// Each run omits some kinds of steps, which makes long sequences of the others more likely. Every other run has no
 	// planned tasks.
 	isOmitted := map[string]bool{}
@@ -71,6 +70,23 @@ func (s *Scenario) Operate(steps int) {
 	}
 	o.conclude(isStuck)
 }
+
+// newOperator installs a cluster, and returns when the stores have the only copy of some operations.
+func (s *Scenario) newOperator(members, copies int, transfer time.Duration) *operator {
+	o := &operator{Scenario: s, ledger: &ledger{Scenario: s, stores: map[*Store[[]int]]bool{}}, copies: copies}
+	s.launch, s.KillPrograms = o.launch, o.kill
+	o.times = Times{Sync: s.UpTo(100 * time.Millisecond), Copy: transfer}
+	for range members {
+		o.install()
+	}
+	s.Heal()
+	s.Require(o.awaitService(), "LIVE", "the new cluster does not serve")
+	o.awaitTrims()
+	return o
+}
+
+// awaitTrims waits until the running members have filled the log about twice.
+func (o *operator) awaitTrims() { time.Sleep(15 * time.Second / time.Duration(len(o.running()))) }
 
 // takeNext takes a random step after a random pause, and often after a backup. A repair takes long, and each
 // incident can happen once during it.
@@ -140,22 +156,31 @@ func (o *operator) take(x step) bool {
 	}
 	isDone := x.do()
 	o.ledger.confirm(o.members)
+	o.checkCopies()
 	return isDone
+}
+
+// checkCopies checks the rule COPIES: a chosen number stays, and the default is no more than a majority of the stores.
+func (o *operator) checkCopies() {
+	if o.ledger.hasRestored.Load() || o.ledger.hasRecovered.Load() { // the roster may then be an earlier one
+		return
+	}
+	for _, m := range o.status(nil).DiskMachines {
+		isRight := m.Copies == o.copies || (o.copies == 0 && m.Copies <= len(o.members)/2+1)
+		o.Require(isRight, "COPIES", "Copies is %d for %d stores, and %d was chosen", m.Copies, len(o.members), o.copies)
+	}
 }
 
 // conclude ends the writes when all hosts are back, and judges the stores.
 func (o *operator) conclude(isStuck bool) {
 	o.Note("the end")
-	hasHope := !isStuck || len(o.running()) < len(o.members)
-	serves := hasHope && o.takeBack()
+	isExcused := !isStuck || len(o.running()) < len(o.members) || o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load()
+	serves := isExcused && (o.takeBack() || (o.adopt() && o.takeBack()))
 	o.isQuiet.Store(true)
 	time.Sleep(callTime)
 	if !serves {
 		o.ledger.judge(nil)
-		o.Note("the cluster does not serve: %q", o.status(nil).Problems)
-		o.Require(o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load(), "LIVE", "the cluster does not serve")
-		o.Count("stranded")
-		return
+		o.Require(false, "LIVE", "the cluster does not serve: %q", o.status(nil).Problems)
 	}
 	for _, m := range o.members {
 		latest := func(ctx context.Context) error { return m.run.db.Load().Latest(ctx) }
@@ -251,13 +276,19 @@ func (o *operator) addVoter(m *member) bool {
 	return o.retry(func(ctx context.Context) error { return o.console(m).AddVoter(ctx, m.name) })
 }
 
-// removeVoter removes a name, if possible at another member than m.
-func (o *operator) removeVoter(m *member, name string) bool {
+// removeVoter removes a name, if possible at another member than m. The operator gives up at ErrLastCopy.
+func (o *operator) removeVoter(m *member, name string) (isAnswered, isRemoved bool) {
 	o.Note("remove the voter %s", name)
-	return o.retry(func(ctx context.Context) error {
-		if err := o.console(m).RemoveVoter(ctx, name); !errors.Is(err, daemon.ErrNotVoter) {
+	isAnswered = o.retry(func(ctx context.Context) error {
+		err := o.console(m).RemoveVoter(ctx, name)
+		isRemoved = err == nil || errors.Is(err, daemon.ErrNotVoter)
+		if errors.Is(err, daemon.ErrLastCopy) {
+			o.Note("%v", err)
+			o.Count("refused removal")
+		} else if !isRemoved {
 			return err
 		}
 		return nil
 	})
+	return isAnswered, isRemoved
 }

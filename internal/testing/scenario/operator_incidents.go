@@ -3,17 +3,19 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"time"
 
 	"evensong/daemon"
+	"evensong/replicated"
 )
 
 // The reactions in this file follow docs/recovery.md, and "A refused store" in docs/disk-machines.md. The operator
-// departs from them in three ways. It starts restored volumes in any order. It recovers after a restore although no
-// store has opened, because it cannot know that the restore has lost writes. And it never adopts a refused store.
+// departs from them in two ways. It starts restored volumes in any order, and it never adopts a refused store.
 
 // outageTime is how long the operator watches a cluster without a quorum before it recovers.
 const outageTime = 15 * time.Second
@@ -73,10 +75,9 @@ func (o *operator) restoreVolumes() bool {
 // loseHosts destroys some hosts, and replaces them under their names.
 func (o *operator) loseHosts() bool {
 	lost := o.some(len(o.running()) - 1)
-	cause := describeLoss(o.members, lost)
 	for _, m := range lost {
 		o.CutPower(m.Host)
-		o.wipe(m, cause)
+		o.wipe(m, "the loss of a minority of the hosts")
 	}
 	if left := len(o.running()) - len(lost); left <= len(o.members)/2 && !o.recover() {
 		return false
@@ -111,9 +112,35 @@ func (o *operator) recover() bool {
 	o.Count("recovery")
 	// The voters now come from the settings of the running daemons, which can have old names.
 	return isRecovered && !slices.ContainsFunc(o.status(nil).Voters, func(v daemon.Voter) bool {
-		stays := slices.ContainsFunc(o.running(), func(m *member) bool { return m.name == v.Name })
-		return !stays && !o.removeVoter(nil, v.Name)
+		if slices.ContainsFunc(o.running(), func(m *member) bool { return m.name == v.Name }) {
+			return false
+		}
+		isAnswered, _ := o.removeVoter(nil, v.Name)
+		return !isAnswered
 	})
+}
+
+// adopt begins again with the newest store, if the status names that step. Only a loss that the operator knows of may
+// lead there.
+func (o *operator) adopt() bool {
+	status := o.status(nil)
+	isNamed := slices.ContainsFunc(status.Problems, func(text string) bool { return strings.Contains(text, "AdoptStore") })
+	if !isNamed || !(o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load()) {
+		return false
+	}
+	newest := slices.MaxFunc(status.DiskMachines[0].Stores, func(a, b replicated.StoreStatus) int {
+		return cmp.Compare(a.Index, b.Index)
+	})
+	o.Note("adopt the store of %s", newest.Name)
+	o.Count("adoption")
+	o.ledger.accept(o.members[slices.IndexFunc(o.members, func(m *member) bool { return m.name == newest.Name })])
+	space, err := o.console(nil).Open(o.ctx, "shop")
+	o.Require(err == nil, "DAEMONS", "%v", err)
+	defer space.Close()
+	return o.retry(func(ctx context.Context) error { return space.DeleteMachine(ctx, "db") }) &&
+		o.retry(func(ctx context.Context) error {
+			return space.AdoptStore(ctx, "db", newest.Name, replicated.AdoptOptions{Force: true})
+		})
 }
 
 // awaitService applies the remedies that the status asks for, until each running member has written.

@@ -5,26 +5,31 @@ package scenario
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"slices"
 	"time"
 
-	"evensong/internal/shared/backupfile"
 	"evensong/internal/sim/rig"
 )
 
 // The tasks in this file follow docs/change-a-cluster.md and docs/disk-machines.md.
 
-// planned returns a step that changes up to so many members in turn, each while all voters are complete.
+// planned returns a step that changes up to so many members in turn, each after the signal that permits that.
 func (o *operator) planned(most int, change func(*member) bool) func() bool {
 	return func() bool {
 		for _, m := range o.some(most) {
-			if !o.awaitComplete(nil) || !change(m) {
+			if !o.awaitPermission(m) || !change(m) {
 				return false
 			}
 		}
-		return true
+		return !o.trustsMayStop || o.awaitComplete(nil)
 	}
+}
+
+func (o *operator) awaitPermission(m *member) bool {
+	if !o.trustsMayStop || len(o.members) < 3 { // otherwise no member may ever stop
+		return o.awaitComplete(nil)
+	}
+	return o.watch(m.name+" may stop", func() bool { return slices.Contains(o.status(m).MayStop, m.name) })
 }
 
 func (o *operator) add() bool {
@@ -37,8 +42,8 @@ func (o *operator) add() bool {
 // remove removes a running member, and gives its host back.
 func (o *operator) remove(m *member) bool {
 	o.backup = nil
-	if !o.removeVoter(m, m.name) {
-		return false
+	if isAnswered, isRemoved := o.removeVoter(m, m.name); !isRemoved {
+		return isAnswered && o.copies >= len(o.members)
 	}
 	o.end(m, false)
 	o.ledger.swap(m, nil, "a removal after RemoveVoter has succeeded")
@@ -50,9 +55,9 @@ func (o *operator) remove(m *member) bool {
 // replace gives a member an empty volume.
 func (o *operator) replace(m *member) bool {
 	o.stop(m)
-	o.wipe(m, "a replacement while all voters were complete")
+	o.wipe(m, "a replacement that the status had permitted")
 	o.StartDaemon(m.Host)
-	return o.awaitComplete(m)
+	return o.trustsMayStop || o.awaitComplete(m)
 }
 
 func (o *operator) wipe(m *member, step string) {
@@ -76,7 +81,11 @@ func (o *operator) rename(m *member) bool {
 	old := m.name
 	m.name = o.newName()
 	o.StartDaemon(m.Host)
-	return o.addVoter(m) && o.removeVoter(m, old)
+	if !o.addVoter(m) {
+		return false
+	}
+	_, isRemoved := o.removeVoter(m, old)
+	return isRemoved
 }
 
 func (o *operator) restart(m *member) bool {
@@ -121,17 +130,13 @@ func (o *operator) backUp() bool {
 
 // rollBack restores the database of the backup.
 func (o *operator) rollBack() bool {
-	var saved Content[[]int]
-	r, err := backupfile.NewReader(bytes.NewReader(o.backup.file))
-	if err == nil {
-		err = json.NewDecoder(r).Decode(&saved)
-	}
+	saved, err := readBackup(o.backup.file)
 	o.Require(err == nil, "BACKUP", "%v", err)
 	m := o.some(1)[0]
 	if !o.watch(m.name+" is open", func() bool { return m.run.db.Load() != nil }) {
 		return false
 	}
-	defer o.ledger.rollBack(saved.State)()
+	defer o.ledger.rollBack(saved)()
 	return o.retry(func(ctx context.Context) error {
 		return m.run.db.Load().Restore(ctx, bytes.NewReader(o.backup.file))
 	})

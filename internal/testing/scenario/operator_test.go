@@ -3,62 +3,127 @@
 package scenario
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"evensong/internal/shared/storedir"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testmutant"
 	"evensong/internal/testing/testseed"
 )
 
-// knownFaults are parts of the violations that docs/known-issues.md describes. Remove each one with its fix.
-var knownFaults = []string{
-	"the first by: a replacement while all voters were complete",
-	"the first by: a removal after RemoveVoter has succeeded",
-	"after a restored volume: true, and a recovery: true",
-	"the first by: the loss of hosts beside a complete voter with an empty store",
-	"the first by: a cluster that continues with directories from files",
-}
+func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
 
-// soughtFaults are those that the fixed seeds must find. The others are too rare for that.
-var soughtFaults = knownFaults[:3]
+func TestMutants(t *testing.T) { testmutant.Run(t, "TestOperator") }
 
-// operate runs the operator, and returns the known fault that it has found, if any. Other violations fail the test.
-func operate(t *testing.T, seed uint64, seen map[string]int) (found string) {
-	cfg := Config{Seed: seed, Seen: seen, TCP: seed%8 == 0, Delay: time.Duration(1+seed%3) * 5 * time.Millisecond}
-	Play(t, cfg, func(s *Scenario) { s.Operate(7) }, func(t *testing.T, violation error) {
-		i := slices.IndexFunc(knownFaults, func(text string) bool { return strings.Contains(violation.Error(), text) })
-		if i < 0 {
-			t.Error(violation)
-			return
-		}
-		found = knownFaults[i]
-		t.Logf("seed %d has a known fault: %v", seed, violation)
-	})
-	return found
-}
-
-// TestOperator checks KEPT, SPARED, ONCE and LIVE while an operator follows the manual.
+// TestOperator checks KEPT, SPARED, ONCE, COPIES and LIVE while an operator follows the manual.
 func TestOperator(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	seen := map[string]int{}
-	for seed := range testseed.Of(t, 1, 500) {
-		operate(t, seed, seen)
+	for seed := range testseed.Of(t, 6, 500) {
+		cfg := Config{Seed: seed, Seen: seen, TCP: seed%8 == 0, Delay: time.Duration(1+seed%3) * 5 * time.Millisecond}
+		Run(t, cfg, func(s *Scenario) { s.Operate(7) })
 	}
 	t.Log(seen)
 }
 
-// TestOperatorFindsKnownFaults is an expected failure: it fails when the search misses one of the known faults.
-func TestOperatorFindsKnownFaults(t *testing.T) {
+// rollBackUnnoticed lets two members continue from restored devices, while a host with later writes is away. No daemon
+// can notice that, because that host also loses its daemon's data.
+func rollBackUnnoticed(s *Scenario) (*operator, *member) {
+	o := s.newOperator(3, 0, time.Second)
+	late := o.members[2]
+	o.backUp()
+	o.awaitTrims()
+	o.CutPower(o.Hosts...)
+	late.isAway = true
+	for _, m := range o.running() {
+		o.ledger.swap(m, o.backup.volumes[m].store.AfterPowerFailure(), "")
+		m.RestoreDevice(o.Dir(m.Host), o.backup.volumes[m].files)
+	}
+	o.ledger.accept(o.running()...)
+	o.Heal()
+	for range 4 {
+		o.awaitTrims()
+	}
+	o.Require(os.RemoveAll(filepath.Join(o.Dir(late.Host), "daemon")) == nil, "TEST", "cannot delete")
+	return o, late
+}
+
+func TestUnnoticedRollbackSavesStore(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	const seeds = 64
-	missing := slices.Clone(soughtFaults)
-	for seed := uint64(1); seed <= seeds && len(missing) > 0 && !t.Failed(); seed++ {
-		found := operate(t, seed, nil)
-		missing = slices.DeleteFunc(missing, func(text string) bool { return text == found })
-	}
-	if len(missing) > 0 {
-		t.Errorf("%d seeds do not find %q; if the fault is fixed, remove it from knownFaults", seeds, missing)
-	}
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o, late := rollBackUnnoticed(s)
+		o.conclude(false)
+		isTold := func() bool { return strings.Contains(fmt.Sprint(o.status(nil).Problems), ".backup") }
+		o.Require(o.Seen["saved store"] == 1 && isTold(), "SPARED", "the problems are %q", o.status(nil).Problems)
+		files, _ := filepath.Glob(filepath.Join(o.Dir(late.Host), "*.backup"))
+		o.Require(os.Remove(files[0]) == nil && o.Within(Patience, func() bool { return !isTold() }), "TOLD", "it stays")
+	})
+}
+
+// Each write to the file of the backup fails.
+func TestUnsavedStoreIsRefused(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o, late := rollBackUnnoticed(s)
+		next := strings.TrimSuffix(storedir.Path(o.Dir(late.Host), "shop", "db"), "json") + "next"
+		o.Require(os.MkdirAll(filepath.Join(next, "obstacle"), 0o700) == nil, "TEST", "cannot block the file")
+		before := late.store.Committed().Mark
+		late.isAway = false
+		o.Heal()
+		o.Require(o.Within(Patience, late.run.isRefused.Load) && late.store.Committed().Mark == before, "SPARED",
+			"the store is not refused")
+		o.Require(os.RemoveAll(next) == nil, "TEST", "cannot free the file")
+		o.Require(o.Within(Patience, func() bool { return late.run.writes.Load() > 0 }), "LIVE", "it stays refused")
+	})
+}
+
+// A member that was merely absent needs no space for a backup, also after restarts of the others.
+func TestAbsentStoreIsNotSaved(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o := s.newOperator(3, 0, time.Second)
+		o.sendAway()
+		for _, m := range o.running() {
+			o.awaitTrims()
+			o.restart(m)
+		}
+		o.conclude(false)
+		o.Require(o.Seen["transfer"] > 0 && o.Seen["needlessly saved store"] == 0, "LIVE", "the events are %v", o.Seen)
+	})
+}
+
+// The operator moves a database to a new host, and tries each step too early.
+func TestRemovalKeepsLastCopy(t *testing.T) {
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o := s.newOperator(1, 0, 10*time.Second)
+		old, d := o.members[0], o.console(nil)
+		remove := func(limit time.Duration) error {
+			ctx, cancel := context.WithTimeout(o.ctx, limit)
+			defer cancel()
+			return d.RemoveVoter(ctx, old.name)
+		}
+		fresh := o.install()
+		o.StartDaemon(fresh.Host)
+		added := make(chan error, 1)
+		o.Go(func(ctx context.Context) { added <- d.AddVoter(ctx, fresh.name) })
+		time.Sleep(3 * time.Second)
+		err, status := remove(time.Second), o.status(nil)
+		o.Require(errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), `"m2": receiving`), "KEPT",
+			"RemoveVoter returns %v", err)
+		o.Require(len(status.Voters) == 2 && !status.Voters[1].Complete && len(added) == 0, "KEPT", "%+v", status.Voters)
+		err = cmp.Or(remove(Patience), <-added)
+		roster := o.status(nil).DiskMachines[0].Roster
+		o.Require(err == nil && slices.Equal(roster, []string{fresh.name}), "KEPT", "the roster is %q: %v", roster, err)
+		o.Require(o.remove(old), "LIVE", "a repeated removal fails")
+		o.conclude(false)
+	})
 }
