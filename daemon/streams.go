@@ -80,7 +80,8 @@ func (d *Daemon) Streams(name string) (Streams, error) {
 
 // DiskConfig returns the complete configuration of this member's copy of a state machine on disk. dir is a directory
 // on the volume of the store. The members follow the voters, so [Daemon.AddVoter] and [Daemon.RemoveVoter] are the only
-// steps to change them, and each voter must open a store. A daemon without a vote only joins.
+// steps to change them, and each voter must open a store. A daemon without a vote only joins. For other names
+// than those of the daemons, set Name and Members, and clear ListMembers.
 //
 // The result has new [Daemon.Streams] with the name of the machine. So call DiskConfig for each call of
 // [replicated.OpenDiskMachine], which closes them.

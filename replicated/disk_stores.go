@@ -86,7 +86,7 @@ func (s *Space) ForceRemoveStore(ctx context.Context, machine, member string) er
 func (s *Space) removeStore(ctx context.Context, machine, member string, isForced bool) error {
 	err := s.machines.RemoveStore(ctx, machine, member, isForced)
 	if errors.Is(err, ErrLastCopy) {
-		err = fmt.Errorf("%w. To give that data up, call ForceRemoveStore", err)
+		err = fmt.Errorf("%w. To remove it nevertheless, call ForceRemoveStore", err)
 	}
 	if err != nil {
 		return fmt.Errorf("remove %q from state machine %q: %w", member, machine, err)

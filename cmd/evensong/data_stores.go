@@ -36,8 +36,8 @@ copies. The roster and the copies usually follow the members by themselves. Thes
 	remove := &cobra.Command{
 		Use:   "remove MACHINE MEMBER",
 		Short: "Remove a stopped member from the roster of a disk machine",
-		Long: `Remove a member that is gone for good. The other members then stop waiting for it, and Copies follows the
-roster. After a recovery, writes that only this member has are given up, but its store stays untouched. The member
+		Long: `Remove a member that is gone for good. The other members then stop waiting for it, and the default of Copies
+follows the roster. After a recovery, writes that only this member has are given up, but its store stays untouched. The member
 enters again if its store becomes ready while a program lists it. The command refuses if no running store has the data,
 because this member may then have the only copy.`,
 		Example: "  evensong data stores remove db c --space shop",

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -126,6 +127,9 @@ func (f *diskCopy) live() {
 	}
 	if errors.Is(f.why(), disklog.ErrRefused) {
 		f.noteRefusal()
+	}
+	if f.termStart != nil { // the program may end right after its first operation
+		f.leaveNote(f.log.BeginTerm(f.name, rand.Uint64()|1, *f.termStart))
 	}
 	if f.backlog != nil {
 		f.backlog.Close()

@@ -19,7 +19,7 @@ import (
 	"evensong/internal/shared/jitter"
 )
 
-// noteTime is how long a refused program tries to leave a note for operators.
+// noteTime is how long a copy that has stopped tries to leave a note in the log.
 const noteTime = 2 * time.Second
 
 // setMembers gives the program's entry a list, and the copies that a new log would get.
@@ -83,18 +83,22 @@ func (m *maintainer) tend() {
 	}
 }
 
-// noteRefusal tells operators that the store is refused, and records a fork. It waits, because the program may exit.
+// noteRefusal tells operators that the store is refused, and records a fork.
 func (f *diskCopy) noteRefusal() {
 	refusal, _ := errors.AsType[*disklog.Refusal](f.why())
-	ctx, cancel := context.WithTimeout(f.run.ctx, noteTime)
-	defer cancel()
-	write := func(t disklog.Transaction, isDue bool) {
-		if isDue {
-			_, _ = f.space.host.Transact(ctx, t.Checks, t.Writes) // the next opening tries again
-		}
+	if t, isDue := f.log.NoteFork(f.name); isDue {
+		f.leaveNote(t)
 	}
-	write(f.log.NoteFork(f.name))
-	write(f.log.NoteRefusal(f.name, f.own.Name, refusal != nil && refusal.IsFork))
+	if t, isDue := f.log.NoteRefusal(f.name, f.own.Name, refusal != nil && refusal.IsFork); isDue {
+		f.leaveNote(t)
+	}
+}
+
+// leaveNote tries a transaction for a copy that has stopped. It waits, because the program may exit.
+func (f *diskCopy) leaveNote(t disklog.Transaction) {
+	ctx, cancel := context.WithTimeout(f.space.ctx, noteTime)
+	defer cancel()
+	_, _ = f.space.host.Transact(ctx, t.Checks, t.Writes)
 }
 
 // RemoveStore implements replicated.Space.RemoveStore.

@@ -165,7 +165,7 @@ func (a *applier) tryDonors(least uint64) (failure *failedTransfer, err error) {
 // spare saves the store as a backup, unless the log proves that it includes the store's operations.
 func (a *applier) spare() error {
 	var isProven bool
-	a.view(func() { isProven = a.log.Proves(a.stored.Mark, a.noted) })
+	a.view(func() { isProven = a.log.Proves(a.own.ID, a.stored.Mark, a.noted) })
 	if isProven || a.spared == a.stored.Mark {
 		return nil
 	}

@@ -58,6 +58,9 @@ const ReasonUnknownPath = "unknown path"
 // ReasonWaiting comes with CodeUnavailable while the removal of a voter waits for stores. The caller repeats it.
 const ReasonWaiting = "waiting"
 
+// ReasonNoVoter comes with CodeConflict if nothing is left to remove.
+const ReasonNoVoter = "no voter"
+
 // Error returns the sentence and the advice.
 func (e *Error) Error() string {
 	if e.Next == "" {

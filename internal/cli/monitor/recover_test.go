@@ -78,7 +78,7 @@ func TestPreviewSaysHowFarStoresAreBehind(t *testing.T) {
 	s.Data.DiskMachines = &api.DiskMachines{Machines: []disklog.Overview{o}}
 	var out strings.Builder
 	_ = preview(&out, s, &api.Recovery{From: "c"})
-	for _, want := range []string{`"c" was 200 operations behind, and CANNOT CATCH UP`, `"b" did not run`} {
+	for _, want := range []string{`"c" had a lag of 200, and CANNOT CATCH UP`, `"b" did not run`} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("the preview lacks %q:\n%s", want, &out)
 		}

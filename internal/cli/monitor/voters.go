@@ -88,6 +88,8 @@ func ChangeVoters(ctx context.Context, r Reach, v api.VoterChange, w, progress i
 			case waiting != nil && err != nil && ctx.Err() != nil:
 				return done, fmt.Errorf("timed out (--timeout), so keep %s running, and repeat the command: %w",
 					v.Remove, waiting)
+			case waiting != nil && e != nil && e.Reason == api.ReasonNoVoter: // it has finished between two requests
+				return api.Done{Text: v.Remove + " is no longer a voter"}, nil
 			case e == nil || e.Reason != api.ReasonWaiting:
 				return done, err
 			case time.Since(told) >= progressPause:

@@ -82,10 +82,29 @@ func TestProves(t *testing.T) {
 		want                bool
 	}{
 		{epoch, 5, 1, true}, {epoch, 6, 1, false}, {epoch, 7, 2, true}, {epoch, 8, 2, false}, {epoch + 1, 9, 4, true},
-		{epoch, 1, 5, false}, {epoch, 0, 5, true}, {epoch, 9, 0, true}, {epoch + 1, 9, 0, false},
+		{epoch, 1, 5, false}, {epoch, 0, 5, true}, {epoch, 1, 0, false},
 	} {
-		if l.Proves(Mark{Epoch: x.epoch, Point: Point{Index: x.index}}, x.token) != x.want {
+		if l.Proves(1, Mark{Epoch: x.epoch, Point: Point{Index: x.index}}, x.token) != x.want {
 			t.Errorf("SPARED: %+v", x)
+		}
+	}
+}
+
+// A program of release 0.8.0 notes no term, so the other programs note it for its store.
+func TestProvesStoreWithoutTerm(t *testing.T) {
+	l := rosterLog(t, "a", 1, "a:a")
+	s := &l.Stores[0]
+	mark := Mark{Epoch: l.Base.Epoch, Point: Point{Index: 9}}
+	if !l.Proves(s.ID, mark, 0) || l.Proves(s.ID, Mark{Epoch: mark.Epoch + 1, Point: mark.Point}, 0) {
+		t.Error("SPARED: in a log without terms, the epoch does not decide")
+	}
+	perform(t, l, l.BeginTerm("m", 1, 5))
+	for _, isNewer := range []bool{false, true} {
+		if s.Written = l.termsVersion; isNewer {
+			s.Written++
+		}
+		if tend(t, l); l.Proves(s.ID, mark, 0) != isNewer {
+			t.Errorf("SPARED: the entry is newer than the term: %t", isNewer)
 		}
 	}
 }

@@ -248,7 +248,7 @@ func (o *Overview) judgeSaved() Finding {
 		}
 	}
 	if files != nil {
-		f.Kind, f.Next = KindSaved, SavedAdvice
+		f.Kind, f.Next, f.Failure = KindSaved, SavedAdvice, true
 		f.Text = "members have saved stores that may have the only copy of acknowledged writes: " + some(files)
 	}
 	return f

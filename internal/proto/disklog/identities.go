@@ -17,6 +17,8 @@ const identitiesKey = "!identities"
 type identity struct {
 	ID     uint64 `json:"id"`
 	Daemon string `json:"daemon,omitempty"` // see Store.Daemon
+	// Term is the last one in which the store has reported that it is ready. Programs of release 0.8.0 note none.
+	Term uint64 `json:"term,omitempty"`
 }
 
 func parseIdentities(value []byte) (all map[string]identity, err error) {
@@ -36,7 +38,11 @@ func (l *Log) NoteIdentities(machine string) (t Transaction, ok bool) {
 	}
 	for _, s := range l.reports() {
 		if s.State == Ready && has(l.Roster.Names, s.Name) {
-			next[s.Name] = identity{s.ID, s.Daemon}
+			known := identity{s.ID, s.Daemon, l.termOf(s.ID)}
+			if s.Written > l.termsVersion { // an older entry may be from before a rollback
+				known.Term = l.Term()
+			}
+			next[s.Name] = known
 		}
 	}
 	if maps.Equal(next, l.identities) {
@@ -44,6 +50,16 @@ func (l *Log) NoteIdentities(machine string) (t Transaction, ok bool) {
 	}
 	value, _ := json.Marshal(next) // it has only numbers and strings
 	return Transaction{l.SameBase(machine), []update.Write{Put(machine, identitiesKey, value)}}, true
+}
+
+// termOf returns the recorded term of a store, or zero.
+func (l *Log) termOf(id uint64) uint64 {
+	for _, name := range l.Roster.Names {
+		if known := l.identities[name]; known.ID == id {
+			return known.Term
+		}
+	}
+	return 0
 }
 
 // formerNames returns the sorted names of the roster whose stores are among the members under other names. A single

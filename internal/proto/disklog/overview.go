@@ -209,9 +209,9 @@ func (o *Overview) Behind() (lines []string) {
 		newest = max(newest, s.Index+s.Lag)
 	}
 	for _, s := range o.Stores {
-		line := fmt.Sprintf("%q was %d operations behind", s.Name, newest-s.Index)
+		line := fmt.Sprintf("%q had a lag of %d", s.Name, newest-s.Index)
 		if s.Index < o.Trimmed {
-			line += fmt.Sprintf(", and CANNOT CATCH UP without another store, because the log lacks %d of them",
+			line += fmt.Sprintf(", and CANNOT CATCH UP without another store, because the log lacks %d of these operations",
 				o.Trimmed-s.Index)
 		}
 		lines = append(lines, line)

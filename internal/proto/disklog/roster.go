@@ -142,8 +142,8 @@ func (l *Log) mayShrinkTo(rest []string, reports []Store) bool {
 	return len(union(holders)) >= max(Majority(len(rest)), min(l.Chosen(), len(rest)))
 }
 
-// ErrRuns is the obstacle to the removal of a name whose store has an entry.
-const ErrRuns = Pending("its store runs; stop that program first")
+// Runs reports whether a store with a name has an entry.
+func (l *Log) Runs(name string) bool { return has(namesOf(l.reports()), name) }
 
 // ForcedWarning names the loss that a forced removal accepts.
 const ForcedWarning = "the removed store may have the only copy of acknowledged writes; keep it"
@@ -154,18 +154,23 @@ func (l *Log) Remove(machine, name string, isForced bool) (t Transaction, warnin
 	switch {
 	case l.Born == 0 || l.BaseVersion == 0:
 		return t, "", errNoLog
-	case has(namesOf(l.reports()), name):
-		return t, "", ErrRuns
+	case l.Runs(name):
+		return t, "", Pending("its store runs; stop that program first")
 	case !has(l.Members(), name):
 		return t, "", fmt.Errorf("it has no such member; its members are [%s]", quoted(l.Members()))
 	}
-	warning, err = l.mayGiveUp()
+	warning, err = l.mayGiveUp(len(without(l.Roster.Names, []string{name})))
 	if err != nil && !isForced {
 		return t, "", err
 	}
 	if err != nil {
 		warning = ForcedWarning
 	}
+	return l.Drop(machine, name), warning, nil
+}
+
+// Drop is Remove without its conditions.
+func (l *Log) Drop(machine, name string) Transaction {
 	old := l.Roster
 	if !l.HasRoster {
 		old = l.FirstRoster(nil)
@@ -173,7 +178,7 @@ func (l *Log) Remove(machine, name string, isForced bool) (t Transaction, warnin
 	gone := []string{name}
 	removed := append(without(old.Removed, gone), name)
 	next := Roster{without(old.Names, gone), removed[max(len(removed)-maxRemoved, 0):]}
-	return l.setRoster(machine, next, gone), warning, nil
+	return l.setRoster(machine, next, gone)
 }
 
 // countsAll reports whether stores outside the roster count as copies, too.

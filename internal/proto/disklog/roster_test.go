@@ -30,6 +30,8 @@ func rosterLog(t *testing.T, roster string, copies int, stores ...string) *Log {
 		switch parts[2] {
 		case "behind":
 			s.Synced = 9
+		case "empty":
+			s.State, s.Content = NeedsDonor, Content{IsEmpty: true}
 		case "opening":
 			s.State = CatchingUp
 		case "waiting":

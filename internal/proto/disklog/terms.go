@@ -3,6 +3,7 @@
 package disklog
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -53,12 +54,12 @@ func (l *Log) BeginTerm(machine string, token, start uint64) Transaction {
 	return Transaction{checks, []update.Write{Put(machine, TermsKey, value)}}
 }
 
-// Proves reports whether the log includes all operations of a store for which MayReplace holds. token is the last term
-// of that store. A store of release 0.8.0 has none, so its epoch must do.
-func (l *Log) Proves(m Mark, token uint64) bool {
-	if m.Index == 0 || token == 0 {
-		return m.Index == 0 || m.Epoch == l.Base.Epoch
-	}
+// Proves reports whether the log includes all operations of the store with an ID, for which MayReplace holds. token is
+// the term in that store's notes. A store without any term is from before all terms, and needs the present epoch.
+func (l *Log) Proves(id uint64, m Mark, token uint64) bool {
+	token = cmp.Or(token, l.termOf(id))
 	i := slices.IndexFunc(l.terms, func(t term) bool { return t.token == token })
-	return i >= 0 && !slices.ContainsFunc(l.terms[i+1:], func(later term) bool { return later.start < m.Index })
+	isKnown := i >= 0 || (token == 0 && m.Epoch == l.Base.Epoch && len(l.terms) < maxTerms)
+	hasEnded := slices.ContainsFunc(l.terms[i+1:], func(later term) bool { return later.start < m.Index })
+	return m.Index == 0 || (isKnown && !hasEnded)
 }

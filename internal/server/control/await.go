@@ -42,8 +42,12 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 		default:
 			why = err
 		}
+		pause := awaitPause
+		if _, isPending := errors.AsType[disklog.Pending](err); isPending {
+			pause *= 10 // each attempt counts all stores
+		}
 		select {
-		case <-time.After(awaitPause):
+		case <-time.After(pause):
 			continue
 		case <-ctx.Done():
 		}

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -28,8 +29,12 @@ type removal struct {
 	short    string
 	isForced bool
 
-	warnings   []string // about the losses that it has accepted
+	warnings   []string // for the operator
 	hasChanged bool     // a roster
+}
+
+func (r *removal) warn(texts ...string) {
+	r.warnings = slices.Compact(slices.Sorted(slices.Values(append(r.warnings, texts...))))
 }
 
 // check fails unless the other stores have the data, or the removal is forced.
@@ -38,9 +43,9 @@ func (r *removal) check(cluster *disklog.Cluster) error {
 	if err != nil && r.isForced {
 		warnings, err = append(warnings, disklog.ForcedWarning), nil
 	}
-	r.warnings = slices.Compact(slices.Sorted(slices.Values(append(r.warnings, warnings...))))
+	r.warn(warnings...)
 	if errors.Is(err, disklog.ErrLastCopy) {
-		return advice.Errorf("%w. To give that data up, %s", err, advice.ForceRemoval)
+		return advice.Errorf("%w. To remove it nevertheless, %s", err, advice.ForceRemoval)
 	}
 	return err
 }
@@ -63,7 +68,7 @@ func (r *removal) leaveRosters(ctx context.Context) error {
 			return true, err
 		}
 		isLeaving := func(e *disklog.Entries) bool { return len(cluster.Leaving(e.Log(cluster.Epoch), r.short)) > 0 }
-		if !slices.ContainsFunc(cluster.Logs, isLeaving) {
+		if !cluster.IsLoading && !slices.ContainsFunc(cluster.Logs, isLeaving) {
 			return true, nil
 		}
 		err = r.check(cluster)
@@ -82,12 +87,15 @@ func (r *removal) leaveRosters(ctx context.Context) error {
 func (r *removal) leaveRoster(ctx context.Context, cluster *disklog.Cluster, e *disklog.Entries, isLate bool) error {
 	l := e.Log(cluster.Epoch)
 	for _, name := range cluster.Leaving(l, r.short) {
-		t, _, err := l.Remove(e.Name, name, r.isForced)
-		if isLate && errors.Is(err, disklog.ErrRuns) && (r.isForced || l.StaysListed(name)) {
-			continue
-		}
-		if err == nil {
-			err = r.transact(ctx, e.Space, t)
+		var err error
+		switch {
+		case l.Runs(name) && !isLate:
+			err = disklog.Pending("it waits for the programs' lists, or for the lease of that store")
+		case l.Runs(name) && l.StaysListed(name):
+			r.warn(fmt.Sprintf("%q stays a member of disk machine %q in space %q, because programs list it; keep its "+
+				"store until it has left the roster", name, e.Name, e.Space))
+		default: // check has judged the stores
+			err = r.transact(ctx, e.Space, l.Drop(e.Name, name))
 			r.hasChanged = r.hasChanged || err == nil
 		}
 		if err != nil {
@@ -131,7 +139,7 @@ func (r *removal) finish(ctx context.Context, name string, err error) (api.Done,
 		return api.Done{}, cmp.Or(failure, err)
 	}
 	for _, w := range r.warnings {
-		r.host.Config().Logger.Warn("a removed voter may have data that the others lack", "daemon", name, "reason", w)
+		r.host.Config().Logger.Warn("the removal of a voter needs attention", "daemon", name, "reason", w)
 	}
 	return api.Done{Text: strings.Join(append([]string{name + " is no longer a voter"}, r.warnings...), "; ")}, nil
 }

@@ -73,8 +73,9 @@ func (c *Control) Identity(ctx context.Context) (name string, run uint32) {
 func clusterOf(m *node.Machine) *disklog.Cluster {
 	disks := m.DataUsage().Disks
 	cluster := &disklog.Cluster{Logs: disks.Logs, Epoch: disks.Epoch, Runs: map[string]uint32{}, Short: config.ShortName}
+	cluster.IsLoading = m.IsLoadingData()
 	for _, v := range m.DataVoters() {
-		cluster.Voters = append(cluster.Voters, disklog.Voter{Name: v.Name, HasLog: v.Complete})
+		cluster.Voters = append(cluster.Voters, disklog.Voter{Name: v.Name, HasLog: v.Complete, IsVacant: v.Vacant})
 	}
 	if conf := m.Configuration(); conf != nil {
 		for _, p := range conf.Members {

@@ -52,6 +52,9 @@ func (c *Control) ChangeVoters(ctx context.Context, v api.VoterChange) (api.Done
 	if _, isPending := errors.AsType[disklog.Pending](err); isPending {
 		return done, &api.Error{Code: api.CodeUnavailable, Reason: api.ReasonWaiting, Text: withoutTimeout(err)}
 	}
+	if e, ok := errors.AsType[*api.Error](err); ok && errors.Is(err, replica.ErrNoVoter) {
+		e.Reason = api.ReasonNoVoter
+	}
 	if errors.Is(err, disklog.ErrLastCopy) {
 		err = refusal(v.Remove, err)
 	}
@@ -75,8 +78,8 @@ func (c *Control) changeVoters(ctx context.Context, v api.VoterChange, r *remova
 			return m.AddVoter(now, short, fx)
 		}
 		isLeaving := func(s replica.VoterState) bool { return s.Name == short }
-		if voters := m.Replica().VoterStates(); m.DataStatus().Commits && len(voters) > 1 &&
-			slices.ContainsFunc(voters, isLeaving) { // otherwise the replica refuses
+		voters, isStarted := m.Replica().VoterStates(), m.Replica().State() == replica.StateStarted
+		if isStarted && len(voters) > 1 && slices.ContainsFunc(voters, isLeaving) { // otherwise the replica refuses
 			err := r.check(clusterOf(m))
 			if err != nil {
 				return err
