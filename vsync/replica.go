@@ -30,13 +30,14 @@ var (
 	ErrStateLost = transfer.ErrLost
 	// ErrTransferTimeout means that members did not answer within [Replica.Timeout]. The error's text names them.
 	ErrTransferTimeout = transfer.ErrTimeout
-	// ErrBacklogFull means that the messages during a transfer exceeded [Replica.MaxBacklog].
+	// ErrBacklogFull means that the messages during a transfer exceeded [Replica.MaxBacklog]. It ends Run only if
+	// MaxBacklog is too small for flow control. Otherwise Warn receives it, and the member fetches the state again.
 	ErrBacklogFull = transfer.ErrBacklog
 )
 
 // ErrStalled is an error of [Conn.Send] to the group of a [Replica]. A member has a full [Replica.MaxBacklog], and Send
 // cannot wait, because a callback has called it, or because no member with the state makes progress. The update was not
-// sent, and the session stays open. [Replica.Warn] also receives it at a stalled member that the group has suspended.
+// sent, and the session stays open. [Replica.Warn] also receives it at a member that the group has suspended.
 var ErrStalled = transfer.ErrStalled
 
 // ErrUpdatesMissing goes to [Replica.Warn] when an obsolete state continues after all, because the members with the
@@ -65,9 +66,13 @@ var ErrUpdatesMissing = transfer.ErrUpdatesMissing
 // suspends it, and the member fetches the state again later. If no member with the state makes progress, Send returns
 // [ErrStalled] instead. Send also waits while the network has about a second of this member's updates to carry.
 //
-// In a callback, Send waits only for the network. The queues have space for answers of 16 times an update's bytes, from
-// all members together, or for one short answer of each member. One callback may send up to three quarters of the
-// smallest MaxBacklog. Beyond these bounds, or after a stall, Send can return [ErrStalled] at once.
+// A member that receives or loads a snapshot may queue half of its MaxBacklog before Send waits. After Load, senders
+// keep half of its throughput until it has caught up. If answers fill its queue, it calls Warn, and fetches the state
+// again. Until it has caught up, Send in its callbacks waits while another member's MaxBacklog is full.
+//
+// In any other callback, Send waits only for the network. The queues have space for answers of 16 times an update's
+// bytes, from all members together, or for one short answer of each member. One callback may send up to three quarters
+// of the smallest MaxBacklog. Beyond these bounds, or after a stall, Send can return [ErrStalled] at once.
 //
 // Avoid sending under a lock that a callback needs. It cannot deadlock, but it stalls this member when Send has to
 // wait.

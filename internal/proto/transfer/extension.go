@@ -43,16 +43,17 @@ type facts struct {
 //
 //	| flags 1 | budget | used | seen | busy | lag |
 type report struct {
-	stalled bool // the running callback has exceeded its time
+	stalled bool // the running callback has exceeded its time, or see hasOverflowed
 	current bool // the member has the state that has won this view
 	awaited bool // other members wait for one of the queued tasks
 	loading bool // a snapshot is among the queued tasks
 	unfit   bool // the last Save has failed, or a callback hangs before an awaited task
 
 	waitsEarly bool // the member leaves space for answers; see refuseOlder for one that does not
+	catchesUp  bool // the member has an allowance, so its callbacks may wait for members without one
 
 	budgetBytes int64         // zero if the member has not reported
-	usedBytes   int64         // the part of the budget that is in use
+	usedBytes   int64         // the part of the budget that is in use, beyond the allowance
 	seenBytes   int64         // the size of all updates of the view so far; later ones add to usedBytes
 	busy        time.Duration // since the running callback began
 	lag         time.Duration // since the running callback was queued
@@ -83,13 +84,13 @@ func unpackBits(packed byte, bits ...*bool) {
 func quantity(r *binfmt.Reader) int64 { return int64(min(r.Uvarint(), maxQuantity)) }
 
 func (p report) append(b []byte) []byte {
-	b = append(b, packBits(p.stalled, p.current, p.awaited, p.loading, p.unfit, p.waitsEarly))
+	b = append(b, packBits(p.stalled, p.current, p.awaited, p.loading, p.unfit, p.waitsEarly, p.catchesUp))
 	b = appendNumbers(b, uint64(p.budgetBytes), uint64(p.usedBytes), uint64(p.seenBytes))
 	return appendNumbers(b, uint64(p.busy), uint64(p.lag))
 }
 
 func parseReport(r *binfmt.Reader) (p report) {
-	unpackBits(r.Byte(), &p.stalled, &p.current, &p.awaited, &p.loading, &p.unfit, &p.waitsEarly)
+	unpackBits(r.Byte(), &p.stalled, &p.current, &p.awaited, &p.loading, &p.unfit, &p.waitsEarly, &p.catchesUp)
 	p.budgetBytes = quantity(r)
 	p.usedBytes, p.seenBytes = quantity(r), quantity(r)
 	p.busy, p.lag = time.Duration(quantity(r)), time.Duration(quantity(r))

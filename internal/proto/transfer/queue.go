@@ -50,6 +50,8 @@ type queue struct {
 	counts     [checkpoint + 1]int // by action
 	losses     int                 // the number of Obsolete tasks so far
 
+	allowanceBytes int64 // see [Machine.allowance]
+
 	running   entry // its action is zero between tasks
 	simple    Task  // the running task, if it has no details
 	startedAt time.Duration
@@ -170,6 +172,7 @@ func (m *Machine) isWanted(d *details) bool {
 // HandleDone takes the result of the running task.
 func (m *Machine) HandleDone(now time.Duration, result Result, fx *Effects) {
 	d := m.tasks.running.details
+	m.tasks.allowanceBytes = max(m.allowance()-m.tasks.running.bytes/repaidShare, 0)
 	m.tasks.finish()
 	m.senders.noteProgress()
 	switch {
