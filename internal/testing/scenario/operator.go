@@ -123,7 +123,7 @@ func (o *operator) tasks() []step {
 		{"add a member", 2, isWhole && n < mostMembers, o.planned(1, func(*member) bool { return o.add() })},
 		{"remove members", 2, isWhole && n > 1, o.planned(n-1, o.remove)},
 		{"move members", 2, isWhole && n < mostMembers, o.planned(n, func(m *member) bool { return o.add() && o.remove(m) })},
-		{"replace members", 2, isWhole && n >= 3, o.planned(n, o.replace)},
+		{"replace members", 4, isWhole && n >= 3, o.planned(n, o.replace)},
 		{"rename members", 2, isWhole && n >= 3, o.planned(n, o.rename)},
 		{"restart members", 2, isWhole, o.planned(n, o.restart)},
 		{"roll back", 1, isWhole && o.backup != nil, o.rollBack},

@@ -101,6 +101,33 @@ func TestAbsentStoreIsNotSaved(t *testing.T) {
 	})
 }
 
+// The operator replaces all hosts in turn, as soon as one of the two signals permits it.
+func TestReplacementsKeepData(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	for _, trustsMayStop := range []bool{false, true} {
+		Run(t, Config{Seed: 1}, func(s *Scenario) {
+			o := s.newOperator(3, 0, 20*time.Second)
+			o.trustsMayStop = trustsMayStop
+			for _, m := range o.members {
+				o.Require(o.awaitPermission(m) && o.replace(m), "LIVE", "%s is not replaced", m.name)
+			}
+			o.conclude(false)
+		})
+	}
+}
+
+// The operator replaces a host by one with another name, so the roster has four names for a moment.
+func TestChosenCopiesStay(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o := s.newOperator(3, 3, time.Second)
+		o.Require(o.add() && o.awaitComplete(nil) && o.remove(o.members[0]), "LIVE", "the move fails")
+		o.checkCopies()
+		o.Require(o.remove(o.members[0]) && len(o.members) == 3, "COPIES", "two members remain")
+		o.conclude(false)
+	})
+}
+
 // The operator moves a database to a new host, and tries each step too early.
 func TestRemovalKeepsLastCopy(t *testing.T) {
 	Run(t, Config{Seed: 1}, func(s *Scenario) {
