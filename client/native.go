@@ -119,6 +119,7 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 		Capabilities: []string{frame.NativeCapEvict, frame.NativeCapQuery, frame.NativeCapReceipt}}
 	hello.ChecksCluster = o.roams || o.data != nil // a Roamer and package replicated check it
 	hello.ChecksData = o.data != nil
+	hello.WantsRing = o.primary
 	if o.primary {
 		hello.Capabilities = append(hello.Capabilities, frame.NativeCapPrimary)
 	}

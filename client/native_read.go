@@ -107,9 +107,10 @@ func (r *reader) nativeEvent(t frame.NativeType, body []byte, joined bool) (ev E
 		}
 	case frame.NativePrimary:
 		var p evs.Primary
-		if p, fault = frame.ParseNativePrimary(body); fault == frame.NativeFine && Primary(p) != r.primary {
+		var ring uint64
+		if p, ring, fault = frame.ParseNativePrimary(body); fault == frame.NativeFine && Primary(p) != r.primary {
 			r.primary = Primary(p)
-			return &PrimaryChange{Primary: r.primary}, nil
+			return &PrimaryChange{Primary: r.primary, Ring: ring}, nil
 		}
 	default:
 		fault = r.conn.handle(t, body)

@@ -34,6 +34,9 @@ func (p Primary) String() string { return evs.Primary(p).String() }
 // session.
 type PrimaryChange struct {
 	Primary Primary
+	// Ring is the number of the daemons' membership that gives the mark. A later majority has a higher one, unless the
+	// daemons have lost their ring numbers. It is zero without PrimaryYes, and at daemons of release 0.8.0.
+	Ring uint64
 }
 
 // GroupName returns an empty string, because the event belongs to no group.

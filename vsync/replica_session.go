@@ -172,7 +172,7 @@ func (rn *runner) handleOther(now time.Duration, ev Event) {
 			}
 		}
 	}
-	if _, ok := ev.(*PrimaryChange); !ok || rn.conn.primary != client.PrimaryYes {
+	if _, ok := ev.(*PrimaryChange); !ok || rn.conn.mark.Primary != client.PrimaryYes {
 		rn.notePrimary(now) // a new mark counts from the next update on, because a view change may come first
 	}
 	rn.machine.HandleEvent(now, ev)
@@ -184,7 +184,12 @@ func (rn *runner) handleOther(now time.Duration, ev Event) {
 // notePrimary passes on the primary mark. During a view change, the mark belongs to the next view.
 func (rn *runner) notePrimary(now time.Duration) {
 	c := rn.conn
-	rn.machine.HandlePrimary(now, c.primary == client.PrimaryYes && c.machine.State(rn.group) != flush.Agree)
+	isMarked := c.mark.Primary == client.PrimaryYes && c.machine.State(rn.group) != flush.Agree
+	if isMarked { // the flush machine can be a view ahead of its events
+		installed, _ := c.machine.Installed(rn.group)
+		isMarked = client.ViewID(installed) == rn.view
+	}
+	rn.machine.HandlePrimary(now, isMarked, c.mark.Ring)
 }
 
 // handleDrop warns of a message that the flush machine has dropped. A member's message to an earlier view is not meant

@@ -230,7 +230,7 @@ func (c *client) frameNative(t frame.NativeType, body []byte) frame.NativeFault 
 		delete(c.native.receipts, request)
 		return fault
 	case frame.NativePrimary:
-		p, fault := frame.ParseNativePrimary(body)
+		p, _, fault := frame.ParseNativePrimary(body)
 		c.record(evs.Trace{Kind: evs.TracePrimary, Primary: p})
 		return fault
 	case frame.NativeDaemons:

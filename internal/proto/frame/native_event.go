@@ -214,23 +214,31 @@ func ParseNativeSelfLeave(body []byte) (group []byte, id evs.ViewID, why evs.Det
 	return group, id, why, r.end()
 }
 
-// NativePrimarySize is the size of the PRIMARY frame.
-const NativePrimarySize = NativeHeaderSize + 4
+// NativePrimarySize is the greatest size of the PRIMARY frame.
+const NativePrimarySize = NativeHeaderSize + 12
 
-// AppendNativePrimary writes the PRIMARY frame. Its value holds for all following messages and views.
+// AppendNativePrimary writes the PRIMARY frame. Its value holds for all following messages and views. ring is the number
+// of the ring that gives the mark. It must be zero without NativeHello.WantsRing.
 //
-//	primary 1 · zero 3
-func AppendNativePrimary(dst []byte, p evs.Primary) []byte {
+//	primary 1 · zero 3 · unless it is zero: ring 8
+func AppendNativePrimary(dst []byte, p evs.Primary, ring uint64) []byte {
 	at := len(dst)
-	return endNative(append(beginNative(dst, NativePrimary), byte(p), 0, 0, 0), at, 0)
+	dst = append(beginNative(dst, NativePrimary), byte(p), 0, 0, 0)
+	if ring != 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, ring)
+	}
+	return endNative(dst, at, 0)
 }
 
 // ParseNativePrimary reads the body of a PRIMARY frame. It treats values of later versions as evs.PrimaryUnclaimed.
-func ParseNativePrimary(body []byte) (p evs.Primary, fault NativeFault) {
+func ParseNativePrimary(body []byte) (p evs.Primary, ring uint64, fault NativeFault) {
 	r := reader{b: body}
 	if p = evs.Primary(r.u8()); p > evs.PrimaryYes {
 		p = evs.PrimaryUnclaimed
 	}
 	r.zero(3)
-	return p, r.end()
+	if len(r.b) >= 8 {
+		ring = r.u64()
+	}
+	return p, ring, r.end()
 }

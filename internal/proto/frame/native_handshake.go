@@ -37,11 +37,14 @@ type NativeHello struct {
 	ChecksCluster bool
 	// ChecksData asks for NativeDataIDs in each DATA frame.
 	ChecksData bool
+	// WantsRing asks for the ring in each PRIMARY frame.
+	WantsRing bool
 }
 
-// These texts end the program's name, in this order, if ChecksData and ChecksCluster are set. They are no flags or
-// capabilities, because daemons refuse unknown ones.
+// These texts end the program's name, in this order, if WantsRing, ChecksData and ChecksCluster are set. They are no
+// flags or capabilities, because daemons refuse unknown ones.
 const (
+	wantsRing     = " +ring"
 	checksData    = " +ids"
 	checksCluster = " +cluster"
 )
@@ -88,6 +91,7 @@ func ParseNativeHello(b []byte) (h NativeHello, n int, fault NativeFault) {
 	h = NativeHello{Membership: flags&nativeMembership != 0, PingMillis: ping, User: string(user), Capabilities: caps.Strings()}
 	h.Program, h.ChecksCluster = strings.CutSuffix(string(program), checksCluster)
 	h.Program, h.ChecksData = strings.CutSuffix(h.Program, checksData)
+	h.Program, h.WantsRing = strings.CutSuffix(h.Program, wantsRing)
 	return h, n, NativeFine
 }
 
@@ -103,6 +107,9 @@ func (h *NativeHello) Append(dst []byte) []byte {
 	dst = append(dst, flags, byte(len(h.Capabilities)), 0, 0)
 	dst = binary.LittleEndian.AppendUint32(dst, h.PingMillis)
 	program := h.Program
+	if h.WantsRing {
+		program += wantsRing
+	}
 	if h.ChecksData {
 		program += checksData
 	}

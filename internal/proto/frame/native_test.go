@@ -92,7 +92,7 @@ func nativeCases() []nativeCase {
 		{"TRANSITION", AppendNativeTransition(nil, "g", nativeID), [2]any{"g", nativeID}},
 		{"SELF_LEAVE", AppendNativeSelfLeave(nil, "g", nativeID, evs.DetailEvicted), [3]any{"g", nativeID, evs.DetailEvicted}},
 		{"DAEMONS", AppendNativeDaemons(nil, welcome.Daemons), welcome.Daemons},
-		{"PRIMARY", AppendNativePrimary(nil, evs.PrimaryYes), evs.PrimaryYes},
+		{"PRIMARY", AppendNativePrimary(nil, evs.PrimaryYes, 0), evs.PrimaryYes},
 		{"UPDATE", AppendNativeUpdate(nil, 1, []byte("update")), "update"},
 		{"READ", AppendNativeRead(nil, 5), [2]any{uint32(5), NativeReadFlags(0)}},
 		{"READ latest", AppendNativeLatest(nil, 5, false), [2]any{uint32(5), NativeReadLatest}},
@@ -185,7 +185,8 @@ func parseNative(t NativeType, b []byte) (any, NativeFault) {
 	case NativeDaemons:
 		return two(ParseNativeDaemons(b))
 	case NativePrimary:
-		return two(ParseNativePrimary(b))
+		p, _, fault := ParseNativePrimary(b)
+		return p, fault
 	case NativeUpdate:
 		return string(b), NativeFine
 	case NativeRead:

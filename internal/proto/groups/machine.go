@@ -272,6 +272,14 @@ func (m *Machine) message(sender evs.ProcID, service evs.Service, payload []byte
 // Primary is the last value that sessions got. During an exchange, it is not that of the configuration.
 func (m *Machine) Primary() evs.Primary { return m.primary }
 
+// PrimaryRing is the number of the ring that has given sessions the mark. It is zero unless Primary is PrimaryYes.
+func (m *Machine) PrimaryRing() uint64 {
+	if m.primary != evs.PrimaryYes {
+		return 0
+	}
+	return m.conf.ID.New.Seq
+}
+
 func (m *Machine) enter(to State) {
 	if !slices.Contains(moves[m.state], to) {
 		panic(fmt.Sprintf("groups: transition from %v to %v", m.state, to))

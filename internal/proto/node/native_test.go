@@ -152,7 +152,7 @@ func (c *cluster) events(k *nativeConn, ids map[evs.ViewID]string) (list []strin
 			text = fmt.Sprintf("members %d %d %d/%d %s %q", l.Request, l.Flags, l.First, l.Total, name(l.View), l.Members)
 		case frame.NativePrimary:
 			var p evs.Primary
-			p, fault = frame.ParseNativePrimary(b.b)
+			p, _, fault = frame.ParseNativePrimary(b.b)
 			text = fmt.Sprint("primary ", p)
 		case frame.NativePing:
 			text = "ping"

@@ -26,7 +26,7 @@ func (c *cluster) dialPrimary(node int, user string) (*nativeConn, string) {
 	if len(bodies) != 3 || bodies[1].t != frame.NativeWelcome || bodies[2].t != frame.NativePrimary {
 		c.t.Fatalf("%q got %v", user, bodies)
 	}
-	p, fault := frame.ParseNativePrimary(bodies[2].b)
+	p, _, fault := frame.ParseNativePrimary(bodies[2].b)
 	if fault != frame.NativeFine {
 		c.t.Fatal(fault)
 	}

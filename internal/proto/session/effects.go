@@ -122,7 +122,7 @@ type Info struct {
 	Ping         time.Duration // interval in force; zero: none
 	MessageLimit int           // maximum size of a message's data, in bytes
 
-	ChecksCluster, ChecksData bool // see frame.NativeHello
+	ChecksCluster, ChecksData, WantsRing bool // see frame.NativeHello
 }
 
 // NoteKind is the kind of an ignored request.

@@ -161,6 +161,7 @@ func (m *Machine) hello(now time.Duration, h *frame.NativeHello, fx *Effects) {
 	o.asm.Limit = m.messageLimit() + frame.NativeSlack
 	m.info = Info{User: h.User, Membership: h.Membership, Program: h.Program, Capabilities: o.caps, Ping: o.every, MessageLimit: m.messageLimit()}
 	m.info.ChecksCluster, m.info.ChecksData = h.ChecksCluster, h.ChecksData
+	m.info.WantsRing = h.WantsRing
 	m.transition(now, StateName)
 	fx.Ops = append(fx.Ops, Op{Kind: OpName, Name: h.User})
 }

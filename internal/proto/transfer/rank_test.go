@@ -130,7 +130,7 @@ func TestStoredStanding(t *testing.T) {
 func (l *link) updateBy(sender string, isMarked bool, at ...string) {
 	for _, name := range at {
 		l.input(name, func(m *Machine, fx *Effects) {
-			m.HandlePrimary(l.now, isMarked)
+			m.HandlePrimary(l.now, isMarked, 0)
 			m.HandleUpdate(l.now, sender, 0, nil, nil, fx)
 		})
 	}

@@ -111,7 +111,7 @@ func TestDescriptionAsReleased(t *testing.T) {
 	}
 	testrelease.Frozen(t, testrelease.WithTCP, "state after two views", held.Append(nil))
 
-	m.HandlePrimary(0, true)
+	m.HandlePrimary(0, true, 0)
 	m.HandleUpdate(0, me, 7, []byte("marked"), nil, &fx)
 	m.NextTask(0)
 	m.HandleDone(0, Result{}, &fx)

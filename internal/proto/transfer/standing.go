@@ -13,10 +13,11 @@ import (
 type standing struct {
 	unearned  uint64     // the number of recent updates that a rival may have made
 	marked    markedView // of the last earned update with the primary mark; zero: there is none, or it is unknown
-	knowsMark bool       // marked is valid
+	knowsMark bool       // marked is known, and not from a state that was unseen
 }
 
-// A markedView orders the views that have had the primary mark. Their numbers rise, because each quorum has a daemon
+// A markedView is the date of an update with the primary mark: the ring that gave the mark, and the index of the view
+// if that began in this ring. These numbers rise, because each quorum has a daemon
 // of the previous one. They begin again only if the daemons lose their ring numbers, and the state then begins an era.
 type markedView struct{ era, number uint64 }
 
