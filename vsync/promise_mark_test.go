@@ -32,9 +32,10 @@ type markSite struct {
 // A datedUpdate is an update that a member has applied under the mark.
 type datedUpdate struct {
 	entry
-	ring    uint64
-	member  string
-	members int // of its view
+	ring     uint64
+	member   string
+	members  int  // of its view
+	isLoaded bool // the member has loaded a snapshot in that view, so it has the winner's state
 }
 
 // A markedProgram sends as the manual advises: while it is ready and has the mark.
@@ -42,6 +43,7 @@ type markedProgram struct {
 	*member
 	mark     client.PrimaryChange
 	since    time.Time // of the last view, mark or replacement
+	loadedIn client.ViewID
 	serves   bool
 	isSilent bool
 }
@@ -57,6 +59,11 @@ func (s *markSite) start(host string) *markedProgram {
 		r.Ready = func() {
 			ready()
 			s.locked(func() { p.serves, p.since = true, time.Now() })
+		}
+		replace := r.BeforeReplace
+		r.BeforeReplace = func(winner vsync.Candidate) {
+			replace(winner)
+			s.locked(func() { p.loadedIn = p.view.ID })
 		}
 		r.Obsolete = func(vsync.Candidate) { s.locked(func() { p.serves = false }) }
 		r.Choose = func(all []vsync.Candidate) int {
@@ -85,7 +92,7 @@ func (s *markSite) noteUpdate(p *markedProgram) {
 		return
 	}
 	e := p.state.Entries[len(p.state.Entries)-1]
-	s.dated = append(s.dated, datedUpdate{e, p.mark.Ring, p.PrivateGroup(), len(p.view.Members)})
+	s.dated = append(s.dated, datedUpdate{e, p.mark.Ring, p.PrivateGroup(), len(p.view.Members), p.loadedIn == e.View})
 	if p.serves && e.View == p.view.ID && time.Since(p.since) >= settleTime {
 		s.sureRing = max(s.sureRing, p.mark.Ring)
 	}
@@ -95,7 +102,8 @@ func (s *markSite) noteUpdate(p *markedProgram) {
 func (s *markSite) mayCount(u datedUpdate) bool {
 	states := s.began[u.View]
 	differs := func(other []entry) bool { return !slices.Equal(other, states[0]) }
-	return len(states) == u.members && (!slices.ContainsFunc(states, differs) || slices.Contains(s.chosen[u.View], u.member))
+	hasWon := u.isLoaded || slices.Contains(s.chosen[u.View], u.member)
+	return hasWon || (len(states) == u.members && !slices.ContainsFunc(states, differs))
 }
 
 // cut divides the hosts into two or three random parts.

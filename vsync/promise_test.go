@@ -202,8 +202,6 @@ func (s *site) checkEnd(p *program, err error) {
 		s.t.Errorf("SURVIVES: the holder %s ends with %v", p.name, err)
 	case errors.Is(err, vsync.ErrStateLost) && !s.sheltered:
 		s.Count("joiners without a donor")
-	case errors.Is(err, vsync.ErrBacklogFull) && (s.longest > time.Second || s.overloaded):
-		s.Count("joiners with a full backlog") // senders do not wait for a stalled donor
 	default:
 		s.t.Errorf("LIVE: the joiner %s ends with %v", p.name, err)
 	}

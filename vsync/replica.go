@@ -103,14 +103,15 @@ type Replica struct {
 	// The default choice has index 0. The first of these rules that tells two candidates apart orders them:
 	//
 	//  1. An initial state loses.
-	//  2. A state whose side has made no update since the split loses.
-	//  3. Of two origins, the older one wins.
-	//  4. The state whose last update under the primary mark lies in the later view wins.
-	//  5. The state with more members wins, and then the one with more updates.
+	//  2. Of two origins with updates, the older one wins.
+	//  3. The state with a counted update of the later ring wins. An update counts if a state has applied it under the
+	//     primary mark, in a view whose choice that state won.
+	//  4. A state whose side has made no update since the split loses.
+	//  5. A state whose very last update had the mark wins, and then one that also has updates in a view that its
+	//     closest rival was not in.
+	//  6. The state with more members wins, and then the one with more updates.
 	//
-	// If these views are equal or unknown, rule 4 prefers a state whose very last update had the mark, and then one
-	// with updates in a view that its closest rival was not in. The view is unknown for a History that release 0.7.0
-	// has stored, and for a state that a program has brought back and updated alone.
+	// If a program has brought its state back and updated it alone, rule 3 does not apply when another state returns.
 	Choose func(candidates []Candidate) int
 	// Summary, if set, describes the state for Choose in at most 1,024 bytes, such as a version number. It is called
 	// when a view begins, also before Ready. If a hung callback delays Summary or Choose for most of Timeout, the
