@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/sim/rig"
 	"evensong/internal/testing/scenario"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
@@ -106,9 +107,15 @@ func (s *markSite) mayCount(u datedUpdate) bool {
 	return hasWon || (len(states) == u.members && !slices.ContainsFunc(states, differs))
 }
 
-// cut divides the hosts into two or three random parts.
+// cut divides the hosts into up to three random parts, or lets only the last host change sides.
 func (s *markSite) cut() {
-	parts := 1 + s.Rand.IntN(3)
+	last := s.Hosts[len(s.Hosts)-1]
+	if i := slices.IndexFunc(s.Hosts, func(h *rig.Host) bool { return h.Part != last.Part }); i >= 0 && s.Rand.IntN(2) == 0 {
+		s.Note("%s joins %s", last.Name, s.Hosts[i].Name)
+		last.SetPart(s.Hosts[i].Part)
+		return
+	}
+	parts := 2 + s.Rand.IntN(2)
 	var chosen []int
 	for _, h := range s.Hosts {
 		chosen = append(chosen, s.Rand.IntN(parts))
@@ -176,12 +183,12 @@ func (s *markSite) play(layout []string) {
 	for range 4 {
 		for range 1 + s.Rand.IntN(4) {
 			s.cut()
-			for range s.Rand.IntN(3) {
+			for range 1 + s.Rand.IntN(2) {
 				for _, p := range programs {
-					p.isSilent = s.Rand.IntN(3) > 0
+					p.isSilent = s.Rand.IntN(2) == 0
 				}
 				s.sleep(s.UpTo([]time.Duration{10 * s.Delay, 4 * time.Second}[min(s.Rand.IntN(4), 1)]))
-				if s.Rand.IntN(2) == 0 {
+				if s.Rand.IntN(3) == 0 {
 					s.flap(programs[s.Rand.IntN(len(programs))])
 				}
 			}
