@@ -111,7 +111,8 @@ type Replica struct {
 	//     closest rival was not in.
 	//  6. The state with more members wins, and then the one with more updates.
 	//
-	// If a program has brought its state back and updated it alone, rule 3 does not apply when another state returns.
+	// If a program has brought its state back and updated it alone, these updates do not win by rule 3 against another
+	// state that returns.
 	Choose func(candidates []Candidate) int
 	// Summary, if set, describes the state for Choose in at most 1,024 bytes, such as a version number. It is called
 	// when a view begins, also before Ready. If a hung callback delays Summary or Choose for most of Timeout, the

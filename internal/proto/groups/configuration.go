@@ -187,6 +187,6 @@ func (m *Machine) checkConf(conf *evs.Configuration, kind evs.ConfKind) {
 func (m *Machine) tellPrimary(p evs.Primary, fx *Effects) {
 	if p != m.primary {
 		m.primary = p
-		fx.Deliveries = append(fx.Deliveries, Delivery{Kind: KindPrimary, Primary: p})
+		fx.Deliveries = append(fx.Deliveries, Delivery{Kind: KindPrimary, Primary: p, Request: m.PrimaryRing()})
 	}
 }

@@ -69,7 +69,7 @@ const (
 	// KindReceipt confirms to the one recipient that its message was delivered here: Request.
 	KindReceipt
 	// KindPrimary gives the Primary that holds for all later deliveries. It is for every session that wants it. Node
-	// knows these sessions, so Sessions is empty.
+	// knows these sessions, so Sessions is empty. Request has the result of [Machine.PrimaryRing].
 	KindPrimary
 )
 

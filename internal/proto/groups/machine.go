@@ -273,11 +273,11 @@ func (m *Machine) message(sender evs.ProcID, service evs.Service, payload []byte
 func (m *Machine) Primary() evs.Primary { return m.primary }
 
 // PrimaryRing is the number of the ring that has given sessions the mark. It is zero unless Primary is PrimaryYes.
-func (m *Machine) PrimaryRing() uint64 {
+func (m *Machine) PrimaryRing() uint32 {
 	if m.primary != evs.PrimaryYes {
 		return 0
 	}
-	return m.conf.ID.New.Seq
+	return uint32(m.conf.ID.New.Seq) // as in the ID of a view
 }
 
 func (m *Machine) enter(to State) {

@@ -482,7 +482,7 @@ func (m *Machine) advanceSessions(now time.Duration, fx *Effects) {
 // deliver encodes a delivery at most once in each client protocol and puts it into the queues of its recipients.
 func (m *Machine) deliver(now time.Duration, d *groups.Delivery, fx *Effects) {
 	if d.Kind == groups.KindPrimary {
-		m.tellPrimary(now, d.Primary, fx)
+		m.tellPrimary(now, d.Primary, d.Request, fx)
 		m.endSlow(now, fx)
 		return
 	}

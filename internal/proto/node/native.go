@@ -37,7 +37,7 @@ func (m *Machine) welcome(now time.Duration, c *conn, info *session.Info, fx *Ef
 	}
 	b := frame.AppendNativeWelcome(nil, &w)
 	if wantsPrimary(c) {
-		b = frame.AppendNativePrimary(b, m.groups.Primary(), m.primaryRing(info))
+		b = frame.AppendNativePrimary(b, m.groups.Primary(), ringFor(info, m.groups.PrimaryRing()))
 	}
 	m.say(now, c, b, fx)
 	if slices.Contains(info.Capabilities, frame.NativeCapData) {
@@ -54,27 +54,24 @@ func wantsPrimary(c *conn) bool {
 	return c.session.Native() && slices.Contains(c.session.Info().Capabilities, frame.NativeCapPrimary)
 }
 
-// primaryRing returns the ring for the PRIMARY frames of a session.
-func (m *Machine) primaryRing(info *session.Info) uint64 {
+// ringFor returns the ring for a PRIMARY frame to a session.
+func ringFor(info *session.Info, ring uint32) uint64 {
 	if !info.WantsRing {
 		return 0
 	}
-	return m.groups.PrimaryRing()
+	return uint64(ring)
 }
 
 // tellPrimary tells all interested sessions whether the following messages belong to a primary configuration. Sessions
 // without groups get it, too, and so do groups whose members all stay: they see nothing else of a change of
 // configuration.
-func (m *Machine) tellPrimary(now time.Duration, p evs.Primary, fx *Effects) {
+func (m *Machine) tellPrimary(now time.Duration, p evs.Primary, number uint32, fx *Effects) {
 	encoded := map[uint64]session.Extent{}
 	for _, c := range m.nativeSessions() {
 		if !wantsPrimary(c) {
 			continue
 		}
-		var ring uint64
-		if p == evs.PrimaryYes {
-			ring = m.primaryRing(c.session.Info())
-		}
+		ring := ringFor(c.session.Info(), number)
 		e, isEncoded := encoded[ring]
 		if !isEncoded {
 			m.stats.Encoded++

@@ -57,7 +57,7 @@ func (m *Machine) warnOfGap(now time.Duration, updates uint64) {
 	if updates == 0 {
 		return
 	}
-	err := fmt.Errorf("%w: it lacks at least %d, because these members are gone or have lost the choice",
+	err := fmt.Errorf("%w: it lacks at least %d, because these members are unreachable or have lost the choice",
 		ErrUpdatesMissing, updates)
 	if m.wasSuspended {
 		err = fmt.Errorf("%w: %w", ErrStalled, err)

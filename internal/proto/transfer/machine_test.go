@@ -25,6 +25,7 @@ type link struct {
 	machines       map[string]*Machine
 	members        []string
 	views          uint32
+	hasRings       bool // each view begins in the ring of its number
 	chunks         int
 	perByte, delay time.Duration
 	ofOld          func(extended) *extended // changes or drops the extensions of the member "old"
@@ -89,11 +90,15 @@ func (l *link) input(name string, give func(*Machine, *Effects)) {
 func (l *link) view(members ...string) {
 	l.members, l.queue = members, nil
 	l.views++
+	id := evs.ViewID{l.views}
+	if l.hasRings {
+		id[1] = l.views
+	}
 	for _, name := range members {
 		if l.machines[name] == nil {
 			l.machines[name] = New(Config{Private: name, Timeout: time.Minute, BacklogBytes: 1 << 20})
 		}
-		l.input(name, func(m *Machine, fx *Effects) { m.HandleView(l.now, evs.ViewID{l.views}, members, nil, fx) })
+		l.input(name, func(m *Machine, fx *Effects) { m.HandleView(l.now, id, members, nil, fx) })
 	}
 }
 

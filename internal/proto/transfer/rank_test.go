@@ -103,7 +103,7 @@ func TestLaterMarkedViewWins(t *testing.T) {
 		"same view":            {known(seventh), known(seventh), "2"},
 		"never marked":         {known(seventh), known(markedView{}), "1"},
 		"ring numbers restart": {known(seventh.next(2)), known(seventh), "1"},
-		"unknown view":         {known(seventh), standing{}, "2"},
+		"unknown view":         {known(seventh), standing{}, "1"},
 	} {
 		all := []Candidate{side(1, 1, tc.small), side(2, 2, tc.large)}
 		rankForChooser(all)

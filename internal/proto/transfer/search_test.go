@@ -25,7 +25,8 @@ import (
 //   - The exchange breaks after any step, at each member separately. So the update can be in flight.
 //
 // After each ring all members meet, and the search checks PRIMARY, TOLD and EQUAL. It continues only one of the
-// histories whose members have the same descriptions, up to their names.
+// histories whose members have the same descriptions, up to their names. A description omits the views without updates,
+// which only break ties. No member leaves the group, or brings a History.
 
 const searchMembers = "abc"
 
@@ -160,20 +161,19 @@ func (p *player) describe(dates []uint32) description {
 	m.endView(1)
 	p.perform(new(Effects), false, 0)
 	date := func(number uint64) uint8 {
-		return uint8(slices.IndexFunc(dates, func(ring uint32) bool { return ring >= uint32(number>>32) }))
+		return uint8(slices.IndexFunc(dates, func(ring uint32) bool { return ring >= uint32(number>>32) })+1) *
+			packBits(number != 0)
 	}
 	d := description{updates: p.updates, counted: uint8(bits.Len8(p.counted)), date: date(m.state.marked.number)}
 	d.unearned, d.pending = uint8(m.state.unearned), uint8(m.pending.updates)
-	if m.pending.marked != 0 {
-		d.pendingDate = 1 + date(m.pending.marked)
-	}
+	d.pendingDate = date(m.pending.marked)
 	for _, name := range m.side {
 		d.side |= 1 << strings.Index(searchMembers, name)
 	}
 	for _, c := range m.backlog {
 		d.buffered |= c.ref.(uint8)
 	}
-	d.flags = packBits(m.state.primary, m.pending.primary, m.obsolete, p.untold, m.state.marked.era > 0, m.state.knowsMark)
+	d.flags = packBits(m.state.primary, m.pending.primary, m.obsolete, p.untold, m.state.marked.era > 0, m.state.touched)
 	if m.out != nil {
 		d.sends = m.out.trail
 	}
@@ -185,7 +185,7 @@ func (p *player) describe(dates []uint32) description {
 
 var renamings = [][len(searchMembers)]int{{0, 1, 2}, {0, 2, 1}, {1, 0, 2}, {1, 2, 0}, {2, 0, 1}, {2, 1, 0}}
 
-// A key identifies the histories that have the same future, apart from the names of the members.
+// A key identifies the histories with equal descriptions, apart from the names of the members.
 type key [len(searchMembers)]uint64
 
 func (s *story) key(all *[len(searchMembers)]stage) (least key) {
@@ -205,7 +205,7 @@ func (s *story) key(all *[len(searchMembers)]stage) (least key) {
 			for j := range all {
 				side, view = side|d.side>>j&1<<to[j], view|keeps[i]>>j&1<<to[j]
 			}
-			for _, b := range [...]uint8{d.updates, d.buffered, d.flags, side<<4 | view, d.date<<4 | d.pendingDate&15,
+			for _, b := range [...]uint8{d.updates, d.buffered, d.flags, side<<4 | view, d.date<<4 | d.pendingDate,
 				d.unearned<<4 | d.pending, d.counted<<4 | uint8(len(s.dates))} {
 				k[to[i]] = k[to[i]]<<8 | uint64(b)
 			}
@@ -318,7 +318,7 @@ func isPossible(ends *[len(searchMembers)]stage, order []sentMessage) bool {
 
 type search struct {
 	t       *testing.T
-	updates int // in one history
+	updates int // in one history, with the one that all may share at first
 	seen    map[key]bool
 	found   []*story
 	keeps   bool // found gets the new histories
@@ -328,7 +328,7 @@ type search struct {
 func (x *search) extend(s *story) {
 	for members := uint8(1); members < 1<<len(searchMembers); members++ {
 		places := x.breakUp(s, ring{members: members, sender: -1})
-		for sender := 0; sender < len(searchMembers) && len(s.dates) <= x.updates; sender++ {
+		for sender := 0; sender < len(searchMembers) && len(s.dates) < x.updates; sender++ {
 			for _, after := range places {
 				if members>>sender&1 != 0 {
 					x.breakUp(s, ring{members: members, sender: sender, after: after})
@@ -389,7 +389,7 @@ func (x *search) judge(s *story) {
 		switch {
 		case p.m.phase != current || p.updates != end.players[0].updates:
 			x.t.Fatalf("EQUAL: the members differ after a merge that follows%v", s)
-		case p.updates>>(bits.Len8(counted)-1)&1 == 0:
+		case counted != 0 && p.updates>>(bits.Len8(counted)-1)&1 == 0:
 			x.t.Fatalf("PRIMARY: a merge loses the counted update of ring %d after%v", s.dates[bits.Len8(counted)-1], s)
 		case p.untold:
 			x.t.Fatalf("TOLD: %c loses an update without a warning after%v", searchMembers[i], s)
@@ -401,16 +401,17 @@ func (x *search) judge(s *story) {
 
 // TestSearch checks the promise about merges in all histories of a few rings.
 func TestSearch(t *testing.T) {
-	searchAll(t, testlong.Size(t, 1, 4), 2)
+	searchAll(t, testlong.Size(t, 1, 4), 2, true)
 }
 
-// TestSearchWithThreeUpdates is too long for each change.
-func TestSearchWithThreeUpdates(t *testing.T) {
+// TestSearchWithoutFirstUpdate is too long for each change.
+func TestSearchWithoutFirstUpdate(t *testing.T) {
 	testseed.Range(t, 0, 1)
-	searchAll(t, 3, 3)
+	searchAll(t, 4, 2, false)
 }
 
-func searchAll(t *testing.T, rings, updates int) {
+// searchAll begins with members that share one marked update, or none.
+func searchAll(t *testing.T, rings, updates int, isTouched bool) {
 	defer debug.SetGCPercent(debug.SetGCPercent(200)) // the histories fill the heap
 	x := &search{t: t, updates: updates, seen: map[key]bool{}}
 	var first story
@@ -419,7 +420,10 @@ func searchAll(t *testing.T, rings, updates int) {
 	}
 	all := ring{members: 1<<len(searchMembers) - 1, sender: -1}
 	met, _, _ := first.play(all, false)
-	all.sender, all.isMarked = 0, true
+	if isTouched {
+		all.sender, all.isMarked = 0, true
+		x.updates++
+	}
 	begun, _, _ := met.play(all, false)
 	begun.before, x.found = nil, []*story{&begun}
 	for ring := range rings {

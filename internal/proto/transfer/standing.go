@@ -17,8 +17,8 @@ type standing struct {
 }
 
 // A markedView is the date of an update with the primary mark: the ring that gave the mark, and the index of the view
-// if that began in this ring. These numbers rise, because each quorum has a daemon
-// of the previous one. They begin again only if the daemons lose their ring numbers, and the state then begins an era.
+// if that began in this ring. These numbers rise, because each quorum has a daemon of the previous one. They begin
+// again only if the daemons lose their ring numbers, and the state then begins an era.
 type markedView struct{ era, number uint64 }
 
 // viewNumber returns the ring number and the index of a view.
