@@ -212,7 +212,7 @@ func diverge(s *trio, others string) {
 // TestOutages: each way in which writes stop shows in the log, an alert, status, doctor and the probes. So do the
 // faults that leave no margin. All signs end with the repair.
 func TestOutages(t *testing.T) {
-	for _, o := range testlong.Cases(t, 4, outages) {
+	for _, o := range testlong.Cases(t, len(outages), outages) {
 		t.Run(o.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newTrio(t)

@@ -148,6 +148,7 @@ func (s *stage) judgeCuts(voters []int, c cuts) {
 // TestEachCut tries each pattern of links that are cut in both directions. Each seed has a pattern of its own. Every
 // third one follows another pattern, so that other rings stand.
 func TestEachCut(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, row := range []struct {
 		daemons int
 		voters  []int
@@ -161,7 +162,7 @@ func TestEachCut(t *testing.T) {
 		t.Run(fmt.Sprintf("%d of %d", len(row.voters), row.daemons), func(t *testing.T) {
 			t.Parallel()
 			patterns := uint64(1) << (row.daemons * (row.daemons - 1) / 2)
-			for seed := range testseed.Of(t, min(testlong.Size[uint64](t, 4, 40), patterns), patterns) {
+			for seed := range testseed.Of(t, min(40, patterns), patterns) {
 				const odd = 397 // so that a few seeds spread over all patterns
 				var before cuts
 				if seed%3 == 0 {

@@ -117,6 +117,7 @@ func TestRollCallWithRepeatedStalls(t *testing.T) {
 // TestRollCallAccusesNoSoundDaemon: neither loss nor distance makes a daemon seem silent. The side without a majority
 // accuses nobody, and the majority excludes no daemon that it needs.
 func TestRollCallAccusesNoSoundDaemon(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	everywhere := func(share float64) func(s *stage) {
 		return func(s *stage) {
 			for _, d := range s.daemons {
@@ -132,8 +133,7 @@ func TestRollCallAccusesNoSoundDaemon(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			few := testlong.Size[uint64](t, 1, 4)
-			for seed := range testseed.Of(t, few, 40) {
+			for seed := range testseed.Of(t, 4, 40) {
 				onStage(t, Config{Seed: seed}, 3+2*int(seed%2), func(s *stage) {
 					m := s.numbers(s.daemons[0])
 					s.locked(func() { begin(s) })

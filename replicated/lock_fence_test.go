@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/internal/testing/testwire"
 )
@@ -85,6 +86,7 @@ func (x *race) hold(ctx context.Context, w *testwire.Cable, token Token) error {
 // A database row that checks tokens accepts no stale write, though programs are cut off and paused while they hold the
 // lock.
 func TestFence(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	done, refused := 0, 0
 	for seed := range testseed.Of(t, 1, 10) {
 		synctest.Test(t, func(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 
 	"evensong/evensongtest"
 	"evensong/internal/testing/scenario"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 	"evensong/replicated"
 )
@@ -49,6 +50,7 @@ func TestReasonOfOutage(t *testing.T) {
 // Daemons crash, pause and lose the network while programs take a lock, lead and share work. Only one program at a time
 // has each of them. In the end, all programs get them.
 func TestLocksOfDaemons(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 1, 3) {
 		scenario.Run(t, scenario.Config{Seed: seed}, func(c *scenario.Scenario) {
 			t := c.T

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
 )
 
@@ -34,6 +35,7 @@ var record = flag.Bool("record", false, "list the surface of the release anew, f
 //	go test -v -run TestReleasedSurface ./cmd/evensong                   # also lists what is new
 //	go test -v -run TestReleasedSurface ./cmd/evensong -record           # with a list made from the release's source
 func TestReleasedSurface(t *testing.T) {
+	testlong.Test(t, "many runs of the command")
 	path := "testdata/" + testrelease.Previous[:8] + ".txt"
 	if *record {
 		recordReleasedSurface(t, path)

@@ -64,7 +64,8 @@ func TestScripts(t *testing.T) {
 		Cmds:                commands,
 		Setup: func(env *testscript.Env) error {
 			script := env.T().(testing.TB)
-			isLong := slices.Contains([]string{"bench", "flood", "lock", "prefix"}, path.Base(script.Name()))
+			long := []string{"bench", "flood", "kv", "lock", "prefix", "talk", "unset"}
+			isLong := slices.Contains(long, path.Base(script.Name()))
 			testlong.Case(script, isLong, "many runs of the command")
 			addr := startDaemon(script)
 			sink, err := net.ListenPacket("udp4", "127.0.0.1:0")

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 )
 
 // A releasedLog is a sequence of updates that a release has applied.
@@ -95,7 +96,7 @@ func TestRulesAsReleased(t *testing.T) {
 	if err != nil || len(paths) == 0 {
 		t.Fatalf("no recordings: %v", err)
 	}
-	for _, path := range paths {
+	for _, path := range testlong.Cases(t, 5, paths) {
 		t.Run(strings.TrimSuffix(filepath.Base(path), ".json.gz"), func(t *testing.T) { replayReleased(t, path) })
 	}
 }

@@ -184,5 +184,25 @@ func (c *Control) AwaitRecovery(ctx context.Context, reader advice.Reader, r api
 		return err
 	}
 	c.host.Config().Logger.Info("the daemons have accepted a recovery", "result", done.Text)
-	return c.AwaitUpdates(ctx)
+	err = c.AwaitUpdates(ctx)
+	if err != nil {
+		return err
+	}
+	return c.awaitApplied(ctx)
+}
+
+// awaitApplied waits until a daemon that has the log has also applied it. Before that, it calls no voter complete.
+func (c *Control) awaitApplied(ctx context.Context) error {
+	return await(ctx, func() (bool, error) {
+		var isApplying bool
+		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
+			me := m.Status(now).Me.Name
+			hasLog := func(v node.DataVoter) bool { return v.Name == me && v.Complete }
+			isApplying = m.IsLoadingData() && slices.ContainsFunc(m.DataVoters(), hasLog)
+		})
+		if err != nil || !isApplying {
+			return true, err
+		}
+		return false, errors.New("the daemon is still loading the recovered data")
+	})
 }

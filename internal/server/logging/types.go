@@ -151,6 +151,7 @@ var kinds = []struct{ prefix, event string }{
 	{"updates of replicated data", Status},
 	{"waiting for the replicated data", Status},
 	{"the daemons have accepted a recovery", Status},
+	{"the removal of a voter", Status},
 	{"a daemon keeps other data", Status},
 	{"cannot store the addresses of the voters", Status},
 	{"the log of the replicated data", Status},

@@ -44,7 +44,7 @@ type archive struct {
 }
 
 // sample is the share of the archives that a plain go test opens: one in so many.
-const sample = 5
+const sample = 10
 
 func zips(t *testing.T) []string {
 	paths, err := filepath.Glob("testdata/*.zip")
