@@ -381,10 +381,15 @@ func (x *search) judge(s *story) {
 	}
 	end, _, _ := s.play(ring{members: 1<<len(searchMembers) - 1, sender: -1}, false)
 	var counted, all uint8
+	var earned []uint8 // the updates of each state that has earned all of them
 	for _, p := range s.players {
-		counted, all = counted|p.counted, all|p.updates
+		updates := p.describe(s.dates).updates // with those that an obsolete member defers until its view ends
+		counted, all = counted|p.counted, all|updates
+		if p.m.state.unearned == 0 {
+			earned = append(earned, updates)
+		}
 	}
-	isNewest := slices.ContainsFunc(s.players[:], func(p *player) bool { return p.updates == all && p.m.state.unearned == 0 })
+	isNewest := slices.Contains(earned, all)
 	for i, p := range end.players {
 		switch {
 		case p.m.phase != current || p.updates != end.players[0].updates:
