@@ -16,7 +16,8 @@ import (
 	"evensong/vsync"
 )
 
-// settleTime is how long a view and a mark must have lasted until the checker is sure that the choice is over.
+// settleTime is how long a view and a mark must have lasted when an update is sent. If the ring still delivers that
+// update, the choice is surely over. The time of a delivery proves nothing, because the ring may have stood still.
 const settleTime = time.Second
 
 // A markSite checks the promise about merges from outside. A program cannot see the moment of a choice, so the checker
@@ -26,6 +27,7 @@ type markSite struct {
 	*world
 	sureRing uint64
 	dated    []datedUpdate
+	sentAt   map[entry]time.Time         // the entries have no view
 	began    map[client.ViewID][][]entry // the states with which members have begun a view
 	chosen   map[client.ViewID][]string  // the winners
 }
@@ -94,7 +96,8 @@ func (s *markSite) noteUpdate(p *markedProgram) {
 	}
 	e := p.state.Entries[len(p.state.Entries)-1]
 	s.dated = append(s.dated, datedUpdate{e, p.mark.Ring, p.PrivateGroup(), len(p.view.Members), p.loadedIn == e.View})
-	if p.serves && e.View == p.view.ID && time.Since(p.since) >= settleTime {
+	sentAt := s.sentAt[entry{Sender: e.Sender, Number: e.Number}]
+	if p.serves && e.View == p.view.ID && sentAt.Sub(p.since) >= settleTime {
 		s.sureRing = max(s.sureRing, p.mark.Ring)
 	}
 }
@@ -155,6 +158,7 @@ func TestMarkedUpdatesSurvive(t *testing.T) {
 			s.Locked(func() {
 				site := &markSite{world: &world{Scenario: s, t: s.T, applied: map[entry]bool{}, primary: true}}
 				site.began, site.chosen = map[client.ViewID][][]entry{}, map[client.ViewID][]string{}
+				site.sentAt = map[entry]time.Time{}
 				site.play(layout)
 			})
 		})
@@ -174,6 +178,7 @@ func (s *markSite) play(layout []string) {
 		go s.locked(func() {
 			for s.sleep(4 * s.Delay); !isOver && s.t.Context().Err() == nil; s.sleep(4 * s.Delay) {
 				if p.serves && !p.isSilent && p.mark.Primary == client.PrimaryYes {
+					s.sentAt[entry{Sender: p.PrivateGroup(), Number: p.count + 1}] = time.Now()
 					s.send(p.member)
 				}
 			}
