@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -48,6 +49,7 @@ func (s *service) counterAt(name string) *replicated.Counter {
 
 // A daemon acknowledges an update only if the operator has chosen where a quorum keeps it.
 func TestVotersWithoutStorage(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	const (
 		itself = "it is a voter without a state directory; restart it with Config.StateDir"
 		needed = "the quorum needs voters without a state directory"

@@ -87,6 +87,7 @@ func onBothLoops(t *testing.T, test func(t *testing.T, start func(Config) *Daemo
 }
 
 func TestClusterOnStreams(t *testing.T) {
+	testlong.Test(t, "a whole cluster")
 	secure := peerTLS(t)
 	for name, set := range map[string]func(*testing.T, *Config){
 		"key":     func(_ *testing.T, c *Config) { c.Transport, c.ClusterKey = "tcp", streamKey },

@@ -176,9 +176,9 @@ func TestEachCut(t *testing.T) {
 
 // TestRandomCuts cuts links in one direction or both, except between a majority of the voters.
 func TestRandomCuts(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, daemons := range []int{7, 9, 24} {
 		t.Run(fmt.Sprint(daemons), func(t *testing.T) {
-			testlong.Case(t, daemons > 16, "a long simulation")
 			t.Parallel()
 			for seed := range testseed.Of(t, 2, 100) {
 				judgeRandomCuts(t, seed, daemons)

@@ -90,8 +90,9 @@ func (s *stage) readLatest(at *daemon, length time.Duration) {
 
 // TestRollCallWithRepeatedStalls lets one daemon stall for a time in each period.
 func TestRollCallWithRepeatedStalls(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	rows := [][2]time.Duration{{50, 500}, {200, 1000}, {500, 2000}, {1000, 1500}, {2000, 5000}}
-	for _, row := range testlong.Cases(t, 5, rows) {
+	for _, row := range rows {
 		t.Run(fmt.Sprintf("%d in %d", row[0], row[1]), func(t *testing.T) {
 			t.Parallel()
 			prompt, longest := 100.0, time.Duration(0)

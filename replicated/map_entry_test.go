@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/shared/statecodec"
+	"evensong/internal/testing/testlong"
 )
 
 // pairs is a map whose values are the number of their key and their version. Callers cannot share a slice, so each
@@ -82,6 +83,7 @@ func TestReadersKeepEntries(t *testing.T) {
 
 // While entries pass from key to key, Peek returns only values of its key, and never an older one.
 func TestPeekBesideReuse(t *testing.T) {
+	testlong.Test(t, "busy processors")
 	p := newPairs()
 	p.update(0, 1, 2)
 	var ended atomic.Bool

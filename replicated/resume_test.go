@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/testing/testlong"
 )
 
 func wantRefused(t *testing.T, errs ...error) {
@@ -38,6 +39,7 @@ func watchEnd(t *testing.T, m *Map[int]) <-chan error {
 
 // A map without its right fails all calls but Peek. It resumes after a report of the daemon, at OpenMap, or by itself.
 func TestMapResumes(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	for _, trigger := range []string{"report", "open", "time"} {
 		synctest.Test(t, func(t *testing.T) {
 			c, ctx := newCluster(t, 2), t.Context()

@@ -39,6 +39,7 @@ func (w *world) flood(m *member, group string, size int) (stop func()) {
 
 // A light sender watches a join beside bulk loads.
 func TestJoinOnNarrowLink(t *testing.T) {
+	testlong.Test(t, "large data")
 	for name, c := range map[string]struct {
 		loaders        int
 		fast, idle     time.Duration // of an earlier load on a wide link, and of the pause after it
@@ -53,7 +54,6 @@ func TestJoinOnNarrowLink(t *testing.T) {
 	} {
 		for _, transport := range transports {
 			t.Run(name+"/"+transport, func(t *testing.T) {
-				testlong.Case(t, name != "start", "large data")
 				inWorld(t, scenario.Config{TCP: transport == "tcp", Delay: 5 * time.Millisecond}, func(w *world) {
 					var beatAt time.Time
 					var paused time.Duration

@@ -145,11 +145,12 @@ func TestSchedules(t *testing.T) {
 
 // TestRepeatable: one seed is one history, to the byte.
 func TestRepeatable(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	t.Parallel()
 	var used Arena
 	for seed := range testseed.Of(t, 1, 3) {
 		rows := []string{"mixed", "restart", "churn", "pressure", "group", "path", "starved", "etcd", "disk"}
-		for _, profile := range rows[:testlong.Size(t, 3, len(rows))] {
+		for _, profile := range rows {
 			first, err := Run(seed, profile)
 			if err != nil {
 				t.Fatal(err)

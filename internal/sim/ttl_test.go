@@ -35,7 +35,9 @@ func runExpiryWithFaults(seed uint64) (ended int, bad string) {
 }
 
 // TestExpiry lets entries end in whole clusters with faults.
-func TestExpiry(t *testing.T) { eachCounting(t, 4, 10, 20, "ended entries", runExpiryWithFaults) }
+func TestExpiry(t *testing.T) {
+	eachCounting(t, testlong.Size[uint64](t, 1, 4), 10, 20, "ended entries", runExpiryWithFaults)
+}
 
 // TestExpiryTimes lets entries and leases end with slow commits, outages and changes of the ticks' sender.
 func TestExpiryTimes(t *testing.T) {

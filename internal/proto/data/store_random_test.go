@@ -14,6 +14,7 @@ import (
 
 	"evensong/internal/proto/btree"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
 
@@ -407,6 +408,7 @@ func snapshotOf(s *State) []byte { return slices.Concat(s.Snapshot()...) }
 
 // TestStoreModel compares the store with its model.
 func TestStoreModel(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	seen := map[string]int{}
 	for seed := range testseed.Of(t, 6, 150) {
 		w := newStoreTest(t, seed, seen)

@@ -320,8 +320,9 @@ func (x *trial) lasts(f *simFault, until time.Duration) bool {
 
 // Random faults, close together: no cause is called certain unless it is one.
 func TestNoWrongCauseIsCertain(t *testing.T) {
+	testlong.Test(t, "many random runs")
 	t.Parallel()
-	usual := testlong.Size(t, "20", "100")
+	const usual = "100"
 	runs, _ := strconv.ParseUint(cmp.Or(os.Getenv("EVENSONG_CAUSES_RUNS"), usual), 10, 64)
 	certain, judged := map[string]int{}, map[string]int{}
 	for seed := uint64(1); seed <= runs; seed++ {

@@ -21,7 +21,7 @@
 //
 // These variables enlarge single tests:
 //
-//	EVENSONG_CAUSES_RUNS   random runs that test "evensong explain"; 20 by default, and 100 with EVENSONG_LONG
+//	EVENSONG_CAUSES_RUNS   random runs that test "evensong explain"; 100 by default
 //	EVENSONG_HANDOVERS     how often the long TestLockHandOvers passes a lock on; 21 by default
 //	EVENSONG_MACHINE_MIB   the size of the state in the long TestLargeMachine of package daemon; 2 by default
 //	EVENSONG_C_FUZZ        how long to fuzz the C library, such as 10m
