@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"syscall"
@@ -64,11 +65,11 @@ func (d *daemon) tool(args ...string) string {
 // whole waits until each daemon knows that all voters have the data.
 func (k *keepers) whole() {
 	k.t.Helper()
-	want := "VOTER COMPLETE " + strings.Join(k.voters(), " yes ") + " yes"
+	want := regexp.MustCompile(`^VOTER +COMPLETE.*\n` + strings.Join(k.voters(), ` +yes.*\n`) + ` +yes.*\n?$`)
 	for _, d := range k.daemons {
 		k.eventually(func() string {
 			out := d.tool("data", "voters")
-			if strings.Join(strings.Fields(out), " ") == want {
+			if want.MatchString(out) {
 				return ""
 			}
 			return d.name + " says: " + out

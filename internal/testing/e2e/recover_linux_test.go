@@ -13,7 +13,7 @@ import (
 // third. Then a single one is replaced, and votes again without an operator.
 func TestDataRecovered(t *testing.T) {
 	t.Parallel()
-	const complete = "VOTER COMPLETE d1 yes d2 yes d3 yes"
+	const complete = "VOTER COMPLETE MAY STOP d1 yes yes d2 yes yes d3 yes yes"
 	o := newOperator(t, 3, "")
 	a, b, c := o.daemons[0], o.daemons[1], o.daemons[2]
 	s := o.open(o.ctx, sockets(o.daemons, 0), "main")

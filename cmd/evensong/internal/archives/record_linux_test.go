@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -87,7 +88,7 @@ func (r *recorder) start() {
 	a := r.Daemons[0]
 	testwait.Until(r.t, func() bool {
 		out, _ := r.Command("data", "voters", "--admin", a.Admin).Output()
-		return bytes.Count(out, []byte("yes")) == len(r.Daemons)
+		return len(regexp.MustCompile(`(?m)^\S+ +yes`).FindAll(out, -1)) == len(r.Daemons)
 	}, "complete voters")
 	time.Sleep(time.Second) // for the first updates of the daemons
 	conn, err := client.Dial(r.t.Context(), "evensong://unix:"+a.Socket, client.WithMembership(false))
