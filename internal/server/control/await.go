@@ -191,7 +191,7 @@ func (c *Control) AwaitRecovery(ctx context.Context, reader advice.Reader, r api
 	return c.awaitApplied(ctx)
 }
 
-// awaitApplied waits until a daemon that has the log has also applied it. Before that, it calls no voter complete.
+// awaitApplied waits until a daemon that has the log has also applied it. Until then, no voter is complete.
 func (c *Control) awaitApplied(ctx context.Context) error {
 	return await(ctx, func() (bool, error) {
 		var isApplying bool
