@@ -14,7 +14,8 @@ import (
 )
 
 // HandOver passes the lead of an election to the program that has the name to: see [WithName]. Any program may call it.
-// It returns nil when [Space.Leader] names that program, also if the program was leading already.
+// It returns nil when [Space.Leader] names that program, also if the program was leading already. While locks wait
+// in new or recovered data, HandOver waits too: see [Space.TryLock].
 //
 // The calls of [Space.Lead] that wait before the successor go to the end of the line. When the successor is next, the
 // context of the leader's function ends. The successor leads after that function has returned, with a higher token. The
@@ -53,7 +54,10 @@ func (s *Space) handOver(ctx context.Context, object, to string) error {
 		return err
 	}
 	defer r.close()
-	err = s.latest(ctx, r.object)
+	err = r.awaitLocks(ctx, func() bool { return true })
+	if err == nil {
+		err = s.latest(ctx, r.object)
+	}
 	if err != nil {
 		return err
 	}

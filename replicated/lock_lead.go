@@ -42,8 +42,9 @@ type Leader struct {
 	Term Token  // its fencing token; zero: no program leads
 }
 
-// Leader returns the program that leads, and [ErrNotFound] if none does. The leader can change at any moment. So other
-// programs that need exactly this one must check the term.
+// Leader returns the program that leads, and [ErrNotFound] if none does. No program leads while locks wait in new or
+// recovered data: see [Space.TryLock]. The leader can change at any moment. So other programs that need exactly this
+// one must check the term.
 func (s *Space) Leader(ctx context.Context, name string) (Leader, error) {
 	wrap := func(err error) error { return fmt.Errorf("leader %q: %w", name, err) }
 	object, err := rosterName("lead", name)
@@ -57,6 +58,10 @@ func (s *Space) Leader(ctx context.Context, name string) (Leader, error) {
 	defer r.close()
 	if err := s.latest(ctx, r.object); err != nil {
 		return Leader{}, wrap(err)
+	}
+	waits, err := r.locksWait(ctx)
+	if err != nil || waits {
+		return Leader{}, wrap(cmp.Or(err, ErrNotFound))
 	}
 	holder, _, _ := r.first()
 	l, err := r.leader(holder)
@@ -114,6 +119,14 @@ func (s *Space) followLeader(ctx context.Context, object string, see func(Leader
 		return err
 	}
 	defer r.close()
+	isWatched := true
+	err = r.awaitLocks(ctx, func() bool {
+		isWatched = see(Leader{})
+		return isWatched
+	})
+	if err != nil || !isWatched {
+		return err
+	}
 	for ctx.Err() == nil {
 		holder, changed, ended := r.first()
 		l, replaced := r.leader(holder)

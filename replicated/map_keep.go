@@ -4,16 +4,11 @@ package replicated
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"evensong/client"
 	"evensong/internal/proto/update"
 )
 
@@ -27,20 +22,6 @@ var (
 		"upgrade the daemons, or use PutTTL")
 	errNotBack = errors.New("the ephemeral entry of this program has not returned yet; try again, or use PutEphemeral")
 )
-
-// askPause is the time between two questions about an entry that is about to expire, or to a busy daemon.
-const askPause = 100 * time.Millisecond
-
-// life is the part of the answer to a get that says how an entry ends: see docs/data-requests.md.
-type life struct {
-	ID      string   `json:"id"`
-	Outcome string   `json:"outcome"`
-	Text    string   `json:"text"`
-	Version uint64   `json:"version"`
-	TTL     float64  `json:"ttl"`
-	Keep    *float64 `json:"keep"`
-	Owned   bool     `json:"owned"`
-}
 
 // keepEnd changes the put w so that it keeps the end of the entry with a version. errConflict means that this entry is
 // gone. The copy includes that change by then.
@@ -132,77 +113,11 @@ func markKept(checks []update.Check, w *update.Write) []update.Check {
 	return append(checks, check)
 }
 
-// questions are the requests in JSON that wait for their answers. The lock of the space guards them.
-type questions struct {
-	conn    *client.Conn // of the last session
-	last    uint64
-	waiting map[string]chan life // by ID
-}
-
-// askLife asks the daemon how the entry of a write ends. The outcome is empty if the connection was lost. While the
-// answer is late, catchUp finds out whether the daemons still work.
-func (s *Space) askLife(ctx context.Context, w *update.Write, catchUp func() error) (life, error) {
-	q, answer := &s.questions, make(chan life, 1)
+// askLife asks the daemon how the entry of a write ends.
+func (s *Space) askLife(ctx context.Context, w *update.Write, catchUp func() error) (reply, error) {
 	s.mu.Lock()
-	q.last++
-	conn, id := q.conn, strconv.FormatUint(q.last, 10)
-	if !s.usable {
-		s.mu.Unlock()
-		return life{}, nil
-	}
-	q.waiting[id] = answer
 	stale := !s.marksPermanent // a daemon that lags would answer too long a time, but one of 0.8.0 answers none
 	s.mu.Unlock()
-	defer s.endQuestion(life{ID: id})
-	request := map[string]any{"id": id, "do": "get", "space": s.name, "map": w.Object, "key": w.Key, "stale": stale}
-	body, _ := json.Marshal(request) // it has only strings and a boolean
-	if conn.Multicast(ctx, client.FIFO, 0, body, dataGroup(conn)) != nil {
-		return life{}, ctx.Err()
-	}
-	for {
-		select {
-		case l := <-answer:
-			return l, nil
-		case <-ctx.Done():
-			return life{}, ctx.Err()
-		case <-time.After(time.Second):
-		}
-		if err := catchUp(); err != nil {
-			return life{}, fmt.Errorf("ask for the time to live: %w", err)
-		}
-	}
-}
-
-// dataGroup returns the name under which the daemon of a session takes requests in JSON.
-func dataGroup(conn *client.Conn) string {
-	me := conn.PrivateGroup()
-	return "#!data" + me[max(strings.LastIndexByte(me, '#'), 0):]
-}
-
-// handleMessage passes an answer of the daemon to its question.
-func (s *Space) handleMessage(conn *client.Conn, m *client.Message) {
-	var l life
-	if m.Sender != dataGroup(conn) {
-		return
-	}
-	if json.Unmarshal(m.Data, &l) == nil {
-		s.endQuestion(l)
-	}
-}
-
-func (s *Space) endQuestion(l life) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if answer := s.questions.waiting[l.ID]; answer != nil {
-		answer <- l
-		delete(s.questions.waiting, l.ID)
-	}
-}
-
-// moveTo ends the questions of the last session, and sends further ones to conn.
-func (q *questions) moveTo(conn *client.Conn) {
-	for _, answer := range q.waiting {
-		close(answer)
-	}
-	q.conn, q.waiting = conn, map[string]chan life{}
+	request := map[string]any{"do": "get", "space": s.name, "map": w.Object, "key": w.Key, "stale": stale}
+	return s.ask(ctx, "the time to live", request, catchUp)
 }

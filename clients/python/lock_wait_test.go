@@ -38,3 +38,36 @@ func TestLockInNewData(t *testing.T) {
 		t.Errorf("%v: %s", err, out)
 	}
 }
+
+// leaderScript asks for the leader while the first candidate waits, and then while it leads.
+const leaderScript = `
+import asyncio, evensong, sys, threading, time
+
+async def ask():
+    async with evensong.AsyncSpace(sys.argv[1]) as space:
+        return await space.leader("e")
+
+def lead():
+    with space.lead("e", holder="ada"):
+        print(space.leader("e").name, asyncio.run(ask()).name)
+
+with evensong.Space(sys.argv[1]) as space:
+    candidate = threading.Thread(target=lead)
+    candidate.start()
+    while not list(space.entries("lead:e")):
+        time.sleep(0.01)
+    print(space.leader("e"), asyncio.run(ask()))
+    candidate.join()
+`
+
+func TestLeaderInNewData(t *testing.T) {
+	testlong.Test(t, "waits for a lease")
+	t.Parallel()
+	d := testdaemon.OnSockets(t).WithDefaultTimers().Start(daemon.Config{
+		Name: "a", Voters: []string{"a"}, TokenTimeout: 2 * time.Second,
+	})
+	out, err := python(t, "-c", leaderScript, d.ListenAddrs()[0].String()).CombinedOutput()
+	if err != nil || string(out) != "None None\nada ada\n" {
+		t.Errorf("%v: %s", err, out)
+	}
+}

@@ -188,7 +188,8 @@ class AsyncSpace:
 
     async def leader(self, name: str) -> Optional[Leader]:
         """Returns the program that leads an election, or None. The leader can change at any moment."""
-        return _leader([entry async for entry in self.entries(_roster_name("lead", name))], self._engine)
+        entries = [entry async for entry in self.entries(_roster_name("lead", name))]
+        return _leader(entries, await self._ask(do="status"), self._engine)
 
     @contextlib.asynccontextmanager
     async def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> AsyncIterator[Lock]:

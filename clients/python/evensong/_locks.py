@@ -16,7 +16,7 @@ import socket
 import time
 from collections.abc import Iterable
 from types import FrameType
-from typing import Optional
+from typing import Any, Optional
 
 from ._arguments import _text, _until
 from ._bells import _Bell, _TaskBell
@@ -65,10 +65,11 @@ class Leader:
     """Its fencing token."""
 
 
-def _leader(entries: Iterable[Entry], engine: _Engine) -> Optional[Leader]:
-    """Returns the leader among the entries of an election."""
+def _leader(entries: Iterable[Entry], status: dict[str, Any], engine: _Engine) -> Optional[Leader]:
+    """Returns the leader among the entries of an election. There is none while locks wait in new data. A daemon that
+    lags answers a status at once, so the caller asks for it after the entries."""
     first = min(entries, key=lambda e: (e.version, e.key), default=None)
-    if first is None:
+    if first is None or status.get("lock_wait"):
         return None
     return Leader(first.value if isinstance(first.value, str) else "", engine.epoch + first.version)
 

@@ -152,7 +152,8 @@ class Space(Data):
 
     def leader(self, name: str) -> Optional[Leader]:
         """Returns the program that leads an election, or None. The leader can change at any moment."""
-        return _leader(self.entries(_roster_name("lead", name)), self._engine)
+        entries = list(self.entries(_roster_name("lead", name)))
+        return _leader(entries, self._ask(do="status"), self._engine)
 
     @contextlib.contextmanager
     def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> Iterator[Lock]:
