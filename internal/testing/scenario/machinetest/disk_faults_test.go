@@ -136,11 +136,17 @@ func (x *diskTrial) awaitService(rule string, members ...*diskMember) {
 	}
 }
 
-// awaitTrims waits until the log has dropped all present operations, and so many further ones.
+// awaitTrims waits until the log has dropped all present operations, and so many further ones. It waits for each running
+// daemon, because a program whose daemon has not applied the trim yet can still read those operations.
 func (x *diskTrial) awaitTrims(rule string, operations int) {
 	var goal uint64
 	x.Locked(func() { goal = uint64(len(x.history) + x.offset + operations) })
-	x.Await(rule, "the log is trimmed", func() bool { return x.base >= goal })
+	for _, h := range x.Hosts {
+		if h.IsRunning() {
+			isTrimmed := func() bool { return x.bases[h].ID == x.id && x.bases[h].Index >= goal }
+			x.Await(rule, "the log is trimmed at "+h.Name, isTrimmed)
+		}
+	}
 }
 
 func (x *diskTrial) awaitOpen(m *diskMember) {

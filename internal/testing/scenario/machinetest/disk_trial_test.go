@@ -45,7 +45,8 @@ type diskTrial struct {
 
 	// The mutex guards the fields below.
 	states  map[*rig.Host]*data.State
-	volumes []*volume // including the destroyed ones
+	bases   map[*rig.Host]disklog.Mark // where the log of each daemon begins
+	volumes []*volume                  // including the destroyed ones
 
 	entries []*ledgerEntry // including the lost ones
 	history []*ledgerEntry // by count
@@ -70,7 +71,7 @@ type diskTrial struct {
 
 func newDiskTrial() *diskTrial {
 	x := &diskTrial{history: []*ledgerEntry{{}}, states: map[*rig.Host]*data.State{}}
-	x.entries = slices.Clone(x.history)
+	x.entries, x.bases = slices.Clone(x.history), map[*rig.Host]disklog.Mark{}
 	x.byID, x.refused = map[uint64]*ledgerEntry{}, map[uint64]error{}
 	x.logBytes, x.snapshotBytes = smallLog, 16<<10
 	x.writers, x.checkLog = len(diskMembers), x.checkBase
@@ -217,9 +218,10 @@ func (x *diskTrial) observer(h *rig.Host) func(*data.State) {
 		}
 		at = state.At()
 		x.checkState(state)
-		_, version := state.Value(diskSpace, diskName, update.BaseKey)
+		value, version := state.Value(diskSpace, diskName, update.BaseKey)
 		if version != 0 && version != baseVersion {
-			baseVersion = version
+			base, _, _ := disklog.ParseBase(value)
+			baseVersion, x.bases[h] = version, base.Mark
 			x.checkLog(state)
 		}
 	}
