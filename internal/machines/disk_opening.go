@@ -302,6 +302,9 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 		default:
 			var base disklog.Base
 			base, obstacle = l.Begin(f.own.Members, rand.Uint64())
+			if obstacle != nil && f.run.config.ListMembers != nil && f.own.Members == nil { // followMembers logs errors
+				obstacle = usualWait("it waits for the first result of DiskConfig.ListMembers")
+			}
 			checks, writes = unchanged(f.name, l), beginWrites(f.name, l, &base, f.own.Members, leastVersion(l.Stores))
 		}
 	})

@@ -269,6 +269,12 @@ func TestDiskChecksConfiguration(t *testing.T) {
 			"DiskConfig.Dir: ":       func(c *replicated.DiskConfig) { c.Dir = file },
 			"set Members to create":  func(c *replicated.DiskConfig) { c.Members = nil },
 			"set DiskConfig.Streams": func(c *replicated.DiskConfig) { _, c.Streams = c.Streams.Close(), nil },
+			"the first result of DiskConfig.ListMembers": func(c *replicated.DiskConfig) {
+				c.Members, c.ListMembers = nil, func(ctx context.Context) ([]string, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}
+			},
 		} {
 			cfg := s.config("a", "a")
 			streams := cfg.Streams

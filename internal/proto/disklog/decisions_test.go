@@ -3,6 +3,7 @@
 package disklog
 
 import (
+	"errors"
 	"slices"
 	"testing"
 
@@ -164,5 +165,16 @@ func TestUnlistedMembersMayBeNewer(t *testing.T) {
 		if (beginError != nil) != (members == nil) || (adoptError != nil) != (members == nil) {
 			t.Errorf("with the members %q, Begin returns %v, and Adopt %v", members, beginError, adoptError)
 		}
+	}
+}
+
+// A program writes its first entry before ListMembers has returned.
+func TestAdoptionWaitsForFirstList(t *testing.T) {
+	l, s := &Log{}, ready(1, 10)
+	s.Checked, s.Members, s.Copies = l.Incarnation(), nil, 0
+	l.Stores = []Store{s}
+	_, _, err := l.Adopt("a", true, 3)
+	if _, isPending := errors.AsType[Pending](err); !isPending {
+		t.Errorf("Adopt returns %v", err)
 	}
 }

@@ -145,9 +145,8 @@ func (o *Overview) judgeTransfers(l *Log) Finding {
 	switch {
 	case Donors(&l.Base, l.Stores, l.Base.Index) == nil:
 		f.Next = fmt.Sprintf("no running store can send a snapshot; start a member whose store has index %d or more, "+
-			"and keep all stores. If all such stores are lost, delete the state machine, and for the member with the "+
-			"newest remaining store, %s. Restore a backup only if it is newer than that store", l.Base.Index,
-			o.remedy(advice.AdoptStore, "MEMBER"))
+			"and keep all stores. If all such stores are lost, delete the state machine%s", l.Base.Index,
+			o.afterDeletion(l))
 		f.Failure = true
 	case slices.ContainsFunc(l.Stores, func(s Store) bool { return s.State == Receiving }):
 		f.Next = "wait for the transfer, and stop no other member meanwhile"
@@ -155,6 +154,16 @@ func (o *Overview) judgeTransfers(l *Log) Finding {
 		f.Next = "if no transfer succeeds, read that member's log, and check its disk and the other members' Streams"
 	}
 	return f
+}
+
+// afterDeletion continues the advice to delete the machine. Empty stores begin a new one by themselves, so an adoption
+// would fail.
+func (o *Overview) afterDeletion(l *Log) string {
+	if len(o.Absent) == 0 && !slices.ContainsFunc(l.Stores, func(s Store) bool { return !s.IsEmpty }) {
+		return ". All stores are empty, so it then begins without data. Restore a backup with DiskObject.Restore"
+	}
+	return fmt.Sprintf(", and for the member with the newest remaining store, %s. Restore a backup only if it is newer "+
+		"than that store", o.remedy(advice.AdoptStore, "MEMBER"))
 }
 
 func (o *Overview) judgeLag(l *Log) Finding {

@@ -88,6 +88,8 @@ func TestFindingsAndProbes(t *testing.T) {
 			"transfer", "3.0 MiB", failsBoth},
 		{func(s *scene) { s.each(func(x *Store) { x.State = NeedsDonor }) },
 			"transfer! redundancy", "index 5 or", failsBoth},
+		{func(s *scene) { s.each(func(x *Store) { x.State, x.Content = NeedsDonor, Content{IsEmpty: true} }) },
+			"transfer! redundancy", "begins without data", failsBoth},
 		{func(s *scene) { s.stores[0].Stuck, s.stores[0].Lag = 6, farBehind }, "hung!", "operation 6", failsMachines},
 		{func(s *scene) { s.stores[0].Lag = farBehind }, "lag", "lag 20000", passes},
 		{func(s *scene) { s.stores[0].Differs = []uint32{2} }, "diverged!", `"a", "b" are`, failsMachines},

@@ -34,8 +34,8 @@ func (l *Log) Adopt(name string, isForced bool, random uint64) (Base, Store, err
 		}
 	}
 	copies := l.firstCopies(l.FirstRoster(nil))
-	if copies == 0 {
-		return Base{}, Store{}, errors.New("no running program says how many copies it needs; set Members or Copies")
+	if copies == 0 { // the first entry of a program can precede its first list
+		return Base{}, Store{}, Pending("no running program says how many copies it needs; set Members or Copies")
 	}
 	// The index rises, so that each other store needs a transfer.
 	start := Point{Index: chosen.Index + 1, Chain: random, Version: chosen.Version}
