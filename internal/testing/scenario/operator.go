@@ -175,7 +175,7 @@ func (o *operator) checkCopies() {
 func (o *operator) conclude(isStuck bool) {
 	o.Note("the end")
 	isExcused := !isStuck || len(o.running()) < len(o.members) || o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load()
-	serves := isExcused && (o.takeBack() || (o.adopt() && o.takeBack()))
+	serves := isExcused && (o.takeBack() || (o.beginAgain() && o.takeBack()))
 	o.isQuiet.Store(true)
 	time.Sleep(callTime)
 	if !serves {

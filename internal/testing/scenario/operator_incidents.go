@@ -74,7 +74,10 @@ func (o *operator) restoreVolumes() bool {
 
 // loseHosts destroys some hosts, and replaces them under their names.
 func (o *operator) loseHosts() bool {
-	lost := o.some(len(o.running()) - 1)
+	return o.lose(o.some(len(o.running()) - 1)...)
+}
+
+func (o *operator) lose(lost ...*member) bool {
 	for _, m := range lost {
 		o.CutPower(m.Host)
 		o.wipe(m, "the loss of a minority of the hosts")
@@ -106,7 +109,7 @@ func (o *operator) recover() bool {
 			return errors.New("the status lists no copy yet")
 		}
 		o.Note("recover from %s", copies[i].Name)
-		o.ledger.accept(o.running()...)
+		o.ledger.accept(o.survivors(copies, copies[i])...)
 		return o.console(nil).Recover(ctx, daemon.Recovery{From: copies[i].Name})
 	})
 	o.Count("recovery")
@@ -120,13 +123,37 @@ func (o *operator) recover() bool {
 	})
 }
 
-// adopt begins again with the newest store, if the status names that step. Only a loss that the operator knows of may
-// lead there.
-func (o *operator) adopt() bool {
+// survivors returns the members whose operations a recovery from the newest copy must keep. These are all running ones,
+// unless the status says that other copies have updates that the chosen one lacks.
+func (o *operator) survivors(copies []daemon.Copy, chosen daemon.Copy) []*member {
+	if !chosen.Unrelated {
+		return o.running()
+	}
+	o.Count("recovery from a fork")
+	return slices.DeleteFunc(o.running(), func(m *member) bool {
+		isGivenUp := func(c daemon.Copy) bool { return c.Name == m.name && c.Unrelated && !c.Newest }
+		return slices.ContainsFunc(copies, isGivenUp)
+	})
+}
+
+// beginAgain deletes the state machine, and adopts the newest store, as far as the status names these steps. Only a
+// loss that the operator knows of may lead there.
+func (o *operator) beginAgain() bool {
 	status := o.status(nil)
-	isNamed := slices.ContainsFunc(status.Problems, func(text string) bool { return strings.Contains(text, "AdoptStore") })
-	if !isNamed || !(o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load()) {
+	names := func(step string) bool { return strings.Contains(strings.Join(status.Problems, "\n"), step) }
+	adopts := names("AdoptStore")
+	if !(adopts || names("begins without data")) || !(o.ledger.hasRecovered.Load() || o.ledger.hasRestored.Load()) {
 		return false
+	}
+	space, err := o.console(nil).Open(o.ctx, "shop")
+	o.Require(err == nil, "DAEMONS", "%v", err)
+	defer space.Close()
+	remove := func(ctx context.Context) error { return space.DeleteMachine(ctx, "db") }
+	if !adopts {
+		o.Note("begin without data")
+		o.Count("empty beginning")
+		o.ledger.accept(o.members...)
+		return o.retry(remove)
 	}
 	newest := slices.MaxFunc(status.DiskMachines[0].Stores, func(a, b replicated.StoreStatus) int {
 		return cmp.Compare(a.Index, b.Index)
@@ -134,13 +161,9 @@ func (o *operator) adopt() bool {
 	o.Note("adopt the store of %s", newest.Name)
 	o.Count("adoption")
 	o.ledger.accept(o.members[slices.IndexFunc(o.members, func(m *member) bool { return m.name == newest.Name })])
-	space, err := o.console(nil).Open(o.ctx, "shop")
-	o.Require(err == nil, "DAEMONS", "%v", err)
-	defer space.Close()
-	return o.retry(func(ctx context.Context) error { return space.DeleteMachine(ctx, "db") }) &&
-		o.retry(func(ctx context.Context) error {
-			return space.AdoptStore(ctx, "db", newest.Name, replicated.AdoptOptions{Force: true})
-		})
+	return o.retry(remove) && o.retry(func(ctx context.Context) error {
+		return space.AdoptStore(ctx, "db", newest.Name, replicated.AdoptOptions{Force: true})
+	})
 }
 
 // awaitService applies the remedies that the status asks for, until each running member has written.

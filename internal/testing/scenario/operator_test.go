@@ -35,6 +35,16 @@ func TestOperator(t *testing.T) {
 	t.Log(seen)
 }
 
+// restoreDevices starts all hosts but the absent ones from snapshots of their devices.
+func (o *operator) restoreDevices(b *backup) {
+	for _, m := range o.running() {
+		o.ledger.swap(m, b.volumes[m].store.AfterPowerFailure(), "")
+		m.RestoreDevice(o.Dir(m.Host), b.volumes[m].files)
+	}
+	o.ledger.accept(o.running()...)
+	o.Heal()
+}
+
 // rollBackUnnoticed lets two members continue from restored devices, while a host with later writes is away. No daemon
 // can notice that, because that host also loses its daemon's data.
 func rollBackUnnoticed(s *Scenario) (*operator, *member) {
@@ -44,12 +54,7 @@ func rollBackUnnoticed(s *Scenario) (*operator, *member) {
 	o.awaitTrims()
 	o.CutPower(o.Hosts...)
 	late.isAway = true
-	for _, m := range o.running() {
-		o.ledger.swap(m, o.backup.volumes[m].store.AfterPowerFailure(), "")
-		m.RestoreDevice(o.Dir(m.Host), o.backup.volumes[m].files)
-	}
-	o.ledger.accept(o.running()...)
-	o.Heal()
+	o.restoreDevices(o.backup)
 	for range 4 {
 		o.awaitTrims()
 	}
@@ -152,5 +157,43 @@ func TestRemovalKeepsLastCopy(t *testing.T) {
 		o.Require(err == nil && slices.Equal(roster, []string{fresh.name}), "KEPT", "the roster is %q: %v", roster, err)
 		o.Require(o.remove(old), "LIVE", "a repeated removal fails")
 		o.conclude(false)
+	})
+}
+
+// The only store is lost while it is being copied. The status then names the steps that bring a backup into service.
+func TestAllStoresAreLost(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o := s.newOperator(1, 0, 10*time.Second)
+		o.backUp()
+		saved, fresh := o.backup, o.install()
+		o.StartDaemon(fresh.Host)
+		o.Go(func(ctx context.Context) { _ = fresh.run.AddVoter(ctx, fresh.name) })
+		time.Sleep(3 * time.Second)
+		o.Require(!o.lose(o.members[0]), "KEPT", "the cluster serves without its data")
+		o.Require(o.beginAgain() && o.awaitService(), "LIVE", "the problems are %q", o.status(nil).Problems)
+		o.backup = saved
+		o.Require(o.rollBack(), "LIVE", "the backup is not restored")
+		o.conclude(false)
+	})
+}
+
+// Two devices return to a time before a change of the voters, and accept writes. The status then marks the copies as
+// unrelated, which is the only excuse for the loss of these writes.
+func TestRecoveryNamesFork(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	Run(t, Config{Seed: 1}, func(s *Scenario) {
+		o := s.newOperator(3, 0, time.Second)
+		o.backUp()
+		saved, late := o.backup, o.members[2]
+		o.Require(o.add() && o.awaitComplete(nil) && o.remove(o.members[3]), "LIVE", "the voters do not change")
+		time.Sleep(30 * time.Second) // so that the log passes the restored stores, which are then not refused
+		o.CutPower(o.Hosts...)
+		late.isAway = true
+		o.ledger.hasRestored.Store(true)
+		o.restoreDevices(saved)
+		o.awaitTrims()
+		o.conclude(false)
+		o.Require(o.Seen["saved store"] > 0, "TEST", "the events are %v", o.Seen)
 	})
 }

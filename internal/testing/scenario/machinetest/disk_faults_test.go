@@ -136,8 +136,8 @@ func (x *diskTrial) awaitService(rule string, members ...*diskMember) {
 	}
 }
 
-// awaitTrims waits until the log has dropped all present operations, and so many further ones. It waits for each running
-// daemon, because a program whose daemon has not applied the trim yet can still read those operations.
+// awaitTrims waits until the log has dropped all present operations, and so many further ones. It waits for each
+// running daemon, because a program whose daemon has not applied the trim yet can still read those operations.
 func (x *diskTrial) awaitTrims(rule string, operations int) {
 	var goal uint64
 	x.Locked(func() { goal = uint64(len(x.history) + x.offset + operations) })
