@@ -34,6 +34,17 @@ var setVoters = advice.SetVoters.For(advice.Fields)
 // The space closes when the daemon stops: see [Daemon.Close]. Its calls then fail with an error that matches
 // [client.ErrClosed]. If the context of [Start] has stopped the daemon, the error also matches that context's error.
 func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
+	return d.open(ctx, space, false, opts)
+}
+
+// Space is [Daemon.Open] without the wait for a quorum. The calls of the space wait instead, as during an outage. So a
+// service can set up its handlers at once, also the one that calls [Daemon.Recover]: see [replicated.KeepMachine].
+func (d *Daemon) Space(space string, opts ...replicated.Option) (*replicated.Space, error) {
+	return d.open(context.Background(), space, true, opts)
+}
+
+func (d *Daemon) open(ctx context.Context, space string, atOnce bool, opts []replicated.Option,
+) (*replicated.Space, error) {
 	if d.isLone && !d.expectsData {
 		return nil, fmt.Errorf("open space %q: %w: replicated data needs voters; %s", space, ErrConfig, setVoters)
 	}
@@ -45,6 +56,7 @@ func (d *Daemon) Open(ctx context.Context, space string, opts ...replicated.Opti
 		Dial:           d.connect,
 		Page:           d.host.Page,
 		AwaitsMajority: d.expectsData,
+		OpensAtOnce:    atOnce,
 		Problems:       &d.host.Control().Machines,
 		Logger:         d.logger,
 		Stopping:       d.exit.stopping,

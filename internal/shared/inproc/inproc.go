@@ -31,6 +31,8 @@ type Daemon struct {
 	Page func(ctx context.Context) (*shm.Reader, error)
 	// AwaitsMajority says that Open waits for a majority as long as its context lasts.
 	AwaitsMajority bool
+	// OpensAtOnce says that Open returns as soon as it has a connection. It takes precedence over AwaitsMajority.
+	OpensAtOnce bool
 	// Problems and Logger receive the problems of state machines. A nil Logger means slog.Default.
 	Problems *Problems
 	Logger   *slog.Logger
