@@ -14,11 +14,11 @@ import (
 //	livez                           200 while the daemon runs, otherwise 503
 //	readyz                          200 while it serves groups in a membership, even alone
 //	readyz?data=true&first=false    200 while [Status.Complete] is true
-//	readyz?machines=true            as readyz, but 503 while a state machine has a stopped copy or failing snapshots,
+//	readyz?machines=true            as readyz, but 503 while a state machine has no running copy or failing snapshots,
 //	                                or this member's store of a disk machine waits, hangs or has diverged
 //
-// In a rolling restart, wait for readyz?data=true&first=false&machines=true. The probe knows only the state machines
-// that the program has tried to open, so ask it after replicated.OpenMachine has returned.
+// In a rolling restart, wait for readyz?data=true&first=false&machines=true. The probe knows a state machine from the
+// call of replicated.KeepMachine on. With replicated.OpenMachine, ask the probe only after that call has returned.
 //
 // The handler replaces your server's deadlines, as [Daemon.AdminHandler] does. Mount it like this:
 //

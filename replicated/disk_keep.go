@@ -52,18 +52,26 @@ func KeepDiskMachine[Op, R any](ctx context.Context, s *Space, name string, stor
 		if errors.Is(err, ErrOtherData) {
 			return err
 		}
-		if ctx.Err() == nil && s.closure() == nil {
-			s.logger().Error("the copy of a state machine is closed, and will open again",
-				slog.String("space", s.name), slog.String("machine", name), slog.Any("error", err))
-		}
-		select {
-		case <-time.After(reopenPause):
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-s.ctx.Done():
-			return s.closure()
+		if err := s.pauseReopening(ctx, name, err); err != nil {
+			return err
 		}
 		c, err = config()
+	}
+}
+
+// pauseReopening logs why a state machine has no copy, and waits for reopenPause. It fails if ctx or the space ends.
+func (s *Space) pauseReopening(ctx context.Context, name string, why error) error {
+	if ctx.Err() == nil && s.closure() == nil {
+		s.logger().Error("the copy of a state machine is closed, and will open again",
+			slog.String("space", s.name), slog.String("machine", name), slog.Any("error", why))
+	}
+	select {
+	case <-time.After(reopenPause):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	case <-s.ctx.Done():
+		return s.closure()
 	}
 }
 

@@ -72,7 +72,7 @@
 //
 // A [Machine] replicates a type of your own: every program applies the same deterministic operations in the same order.
 // Use one if maps and [Space.Transact] do not fit: for a large structure such as an index, or for rules that need much
-// of the state. [Ask] divides a search among all programs with a copy.
+// of the state. A service opens it with [KeepMachine]. [Ask] divides a search among all programs with a copy.
 //
 // A [DiskMachine] keeps its state in a store of your own, such as SQLite, so the state may exceed the memory.
 //

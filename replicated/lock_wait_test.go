@@ -53,11 +53,13 @@ func TestLeaderWhileLocksWait(t *testing.T) {
 		c := newTrio(t)
 		candidate, asker := c.open(replicated.WithName("ada")), c.open()
 		var leading, watched atomic.Int64
-		go candidate.Lead(ctx, "job", func(ctx context.Context, term replicated.Token) error {
-			leading.Store(int64(term))
-			<-ctx.Done()
-			return nil
-		})
+		go func() {
+			_ = candidate.Lead(ctx, "job", func(ctx context.Context, term replicated.Token) error {
+				leading.Store(int64(term))
+				<-ctx.Done()
+				return nil
+			})
+		}()
 		go func() {
 			for l := range asker.WatchLeader(ctx, "job") { //nolint:errcheck // an error comes with a zero Leader
 				watched.Store(int64(l.Term))

@@ -43,7 +43,11 @@ func Ask[M interface {
 	if err != nil {
 		return nil, fmt.Errorf("ask state machine %q: %w", o.name, err)
 	}
-	replies, err := o.core.Ask(ctx, b)
+	core, err := o.running(ctx)
+	if err != nil {
+		return nil, err
+	}
+	replies, err := core.Ask(ctx, b)
 	if u, ok := errors.AsType[machines.Unanswered](err); ok {
 		err = &IncompleteError{u.Programs, ctx.Err()}
 	}

@@ -93,8 +93,8 @@ func (f *machineCopy) run() {
 	}
 }
 
-// abandon discards the state at its second call: when run has ended, and OpenMachine has failed for all callers.
-// Otherwise the state stays for Peek.
+// abandon discards the state at its second call: when run has ended, and OpenMachine has failed for all callers, or
+// these have released the copy. Otherwise the state stays for Peek.
 func (f *machineCopy) abandon() {
 	if f.departures.Add(1) == 2 {
 		f.replay.states.current.release()

@@ -96,14 +96,18 @@ func (f *logCopy) stopLocked(why error) {
 // isFault reports whether the reason for the end of a copy is a problem. An intended end is not, and neither is an
 // OpenMachine that the daemons did not serve.
 func isFault(why error) bool {
-	matches := func(targets ...error) bool {
-		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(why, target) })
-	}
-	if matches(client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated, errOvertaken, errRestoring) {
+	if matchesAny(why, client.ErrClosed, errDeleted, errRestored, errImporting, errOutdated, errOvertaken, errRestoring) {
 		return false
 	}
-	isOutage := matches(context.Canceled, context.DeadlineExceeded, ErrNoMajority, ErrUnknown, ErrFull, client.ErrAuth)
-	return matches(ErrStopped) || !isOutage
+	isAbandoned := matchesAny(why, context.Canceled, context.DeadlineExceeded)
+	return errors.Is(why, ErrStopped) || (!isUnserved(why) && !isAbandoned)
+}
+
+// isUnserved reports whether the daemons cannot serve a request at present.
+func isUnserved(why error) bool { return isOutage(why) || matchesAny(why, ErrFull, client.ErrAuth) }
+
+func matchesAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }
 
 // ReportStop is report for a state machine that has no copy.

@@ -9,9 +9,10 @@ type MachineProblems struct {
 	Snapshot int `json:"snapshot"` // snapshots fail
 	Capacity int `json:"capacity"` // the next snapshot needs most of its capacity
 
+	Waiting int `json:"waiting,omitempty"` // KeepMachine has no copy, or the program's store is not ready or hangs
+
 	// These counts are about disk machines. DataState.DiskMachines describes their problems.
-	Waiting    int `json:"waiting,omitempty"`    // the program's store is not ready, or hangs
-	Diverged   int `json:"diverged,omitempty"`   // it has other results than another store
+	Diverged   int `json:"diverged,omitempty"`   // the program's store has other results than another one
 	Redundancy int `json:"redundancy,omitempty"` // too few stores run for a trim of the log
 }
 
@@ -42,7 +43,7 @@ func (p *MachineProblems) WhyNotReady() string {
 	case p != nil && p.Diverged > 0:
 		return "the store of a disk machine has diverged; follow the advice in the program's log"
 	case p != nil && p.Waiting > 0:
-		return "the store of a disk machine is not ready; if this lasts, follow the advice in the program's log"
+		return "a state machine is opening, or its store is not ready; if this lasts, follow the advice in the program's log"
 	}
 	return ""
 }

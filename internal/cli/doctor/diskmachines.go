@@ -37,7 +37,7 @@ func judgeDiskMachines(daemons []Daemon) (out []Finding) {
 	}
 	if opening != nil {
 		out = append(out, Finding{
-			Daemon: strings.Join(opening, ", "), Text: "the store of a disk machine is not ready yet",
+			Daemon: strings.Join(opening, ", "), Text: "a state machine or its store is not ready yet",
 			Next: "wait before you stop another member. If this lasts, follow the advice in the program's log",
 		})
 	}

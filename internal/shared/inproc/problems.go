@@ -19,6 +19,7 @@ const (
 	ProblemSharing  ProblemKind = "sharing"  // a snapshot cannot record a part of the state; only the log shows this
 
 	// These kinds are for state machines on the program's disk. There, ProblemCapacity means that the log is full.
+	// ProblemWaiting also stands for an object of KeepMachine without a copy.
 
 	ProblemWaiting    ProblemKind = "waiting"    // the store opens, needs a transfer or an operator, or hangs in Apply
 	ProblemDiverged   ProblemKind = "diverged"   // the store has other results than another one
