@@ -60,15 +60,16 @@ func member(ctx context.Context, cfg daemon.Config, address string, w *worker) e
 		return err
 	}
 	defer d.Close()
+	s, err := d.Space("jobs", replicated.WithLease(time.Second))
+	if err != nil {
+		return err
+	}
+	w.open(s)
 	server := &http.Server{Addr: address, Handler: routes(d, w), ReadHeaderTimeout: time.Minute}
 	defer server.Close()
 	ctx, fail := context.WithCancelCause(ctx)
 	go func() { fail(server.ListenAndServe()) }()
-	s, err := d.Open(ctx, "jobs", replicated.WithLease(time.Second))
-	if err == nil {
-		err = w.serve(ctx, s)
-	}
-	return errors.Join(err, context.Cause(ctx))
+	return errors.Join(w.serve(ctx, s), context.Cause(ctx))
 }
 
 // routes has no login, so serve it on a private address.
@@ -82,11 +83,11 @@ func routes(d *daemon.Daemon, w *worker) http.Handler {
 		})
 	}
 	handle("POST /jobs", func(ctx context.Context, out http.ResponseWriter, r *http.Request) error {
-		q, text := w.queue.Load(), r.FormValue("text")
-		if q == nil || text == "" {
-			return errors.New("a job needs a text, and this member needs a quorum")
+		text := r.FormValue("text")
+		if text == "" {
+			return errors.New("a job needs a text")
 		}
-		number, err := q.Do(ctx, Op{Add: text})
+		number, err := w.queue.Do(ctx, Op{Add: text})
 		if err == nil {
 			fmt.Fprintln(out, number)
 		}

@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"sync/atomic"
 
 	"evensong/replicated"
 )
@@ -16,10 +15,11 @@ type Queue struct {
 	Waiting []string // the oldest first
 }
 
-// Op adds a job, or finishes the job with a number.
+// Op adds a job, or finishes the job with a number and a text. After a restore, the number can belong to another job.
 type Op struct {
 	Add    string
 	Finish int
+	Job    string
 }
 
 // Apply runs in each member, in the same order. It returns the number of the newest job.
@@ -27,7 +27,7 @@ func (q *Queue) Apply(_ replicated.Moment, op Op) int {
 	if op.Add != "" {
 		q.Waiting = append(q.Waiting, op.Add)
 	}
-	if op.Finish == q.Done+1 && len(q.Waiting) > 0 {
+	if op.Finish == q.Done+1 && len(q.Waiting) > 0 && q.Waiting[0] == op.Job {
 		q.Done++
 		q.Waiting = q.Waiting[1:]
 	}
@@ -36,42 +36,36 @@ func (q *Queue) Apply(_ replicated.Moment, op Op) int {
 
 func newQueue() *Queue { return &Queue{} }
 
-type machine = replicated.Object[*Queue, Op, int]
-
 // A worker is one member's part of the service.
 type worker struct {
-	queue atomic.Pointer[machine] // nil until the member has a copy
+	queue *replicated.Object[*Queue, Op, int]
 	run   func(number int, job string, term replicated.Token)
 }
 
-// serve keeps a copy of the queue, and runs its jobs while this member leads.
+// open opens the queue in the background, and again after a restore.
+func (w *worker) open(s *replicated.Space) {
+	w.queue = replicated.KeepMachine(s, "queue", newQueue, nil)
+}
+
+// serve runs jobs while this member leads, until ctx or the queue ends.
 func (w *worker) serve(ctx context.Context, s *replicated.Space) error {
-	for {
-		q, err := replicated.OpenMachine(ctx, s, "queue", newQueue)
-		if err != nil {
-			return err
-		}
-		w.queue.Store(q)
-		open, cancel := context.WithCancel(ctx)
-		go func() {
-			<-q.Done() // for example after a restore
-			cancel()
-		}()
-		err = s.Lead(open, "worker", func(ctx context.Context, term replicated.Token) error { return w.lead(ctx, q, term) })
-		if ctx.Err() != nil || !errors.Is(q.Err(), replicated.ErrStopped) {
-			return err
-		}
-	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() {
+		<-w.queue.Done()
+		cancel()
+	}()
+	return errors.Join(s.Lead(ctx, "worker", w.lead), w.queue.Err())
 }
 
 // lead runs jobs until ctx ends. If a leader fails before it has finished a job, the next one runs that job again.
-func (w *worker) lead(ctx context.Context, q *machine, term replicated.Token) error {
+func (w *worker) lead(ctx context.Context, term replicated.Token) error {
 	for {
 		var number int
 		var job string
-		err := q.Wait(ctx, func(q *Queue) bool { return len(q.Waiting) > 0 })
+		err := w.queue.Wait(ctx, func(q *Queue) bool { return len(q.Waiting) > 0 })
 		if err == nil { // unlike Wait, Read sees all jobs that the previous leader has finished
-			err = q.Read(ctx, func(q *Queue) {
+			err = w.queue.Read(ctx, func(q *Queue) {
 				if len(q.Waiting) > 0 {
 					number, job = q.Done+1, q.Waiting[0]
 				}
@@ -79,10 +73,11 @@ func (w *worker) lead(ctx context.Context, q *machine, term replicated.Token) er
 		}
 		if number != 0 {
 			w.run(number, job, term)
-			_, err = q.Do(context.WithoutCancel(ctx), Op{Finish: number})
+			_, err = w.queue.Do(context.WithoutCancel(ctx), Op{Finish: number, Job: job})
 		}
 		isOutage := errors.Is(err, replicated.ErrNoMajority) || errors.Is(err, replicated.ErrUnknown)
-		if err != nil && !isOutage {
+		isRestored := errors.Is(err, replicated.ErrStopped) && w.queue.Err() == nil
+		if err != nil && !isOutage && !isRestored {
 			return err
 		}
 	}

@@ -15,7 +15,8 @@ import (
 )
 
 func TestCopiesStayEqual(t *testing.T) {
-	evensongtest.CheckMachine(t, newQueue, Op{Add: "a"}, Op{Add: "b"}, Op{Finish: 2}, Op{Finish: 1}, Op{Finish: 1})
+	evensongtest.CheckMachine(t, newQueue, Op{Add: "a"}, Op{Add: "b"},
+		Op{Finish: 2, Job: "b"}, Op{Finish: 1, Job: "b"}, Op{Finish: 1, Job: "a"}, Op{Finish: 1, Job: "a"})
 }
 
 // journal has the jobs that have run. As a database should, it refuses a leader with an old term.
@@ -61,6 +62,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 			w := j.worker(name)
 			workers[name] = w
 			s := c.Open(name, "jobs", replicated.WithLease(time.Second))
+			w.open(s)
 			members.Go(func() {
 				if err := w.serve(ctx, s); ctx.Err() == nil {
 					t.Errorf("%s has ended: %v", name, err)
@@ -71,7 +73,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 		add := func(at string) int {
 			t.Helper()
 			text := fmt.Sprint("job at ", time.Now().UnixNano())
-			number, err := workers[at].queue.Load().Do(ctx, Op{Add: text})
+			number, err := workers[at].queue.Do(ctx, Op{Add: text})
 			if err != nil {
 				t.Fatal(err)
 			}
