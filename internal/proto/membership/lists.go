@@ -60,11 +60,14 @@ func (m *Machine) refreshLists(now time.Duration) {
 	if m.cfg.Listed == nil && !m.cfg.ListedOnly {
 		return // none is kept out, and Reconfigure has updated all rows
 	}
+	hasNewcomer := false
 	for _, s := range m.table.Order {
 		r := m.table.Rows[s]
 		m.maybeList(r)
 		if m.barriers.Of(r).isStranger || !m.unlisted(now, r) {
+			wasOut := r.KeptOut
 			m.welcome(r)
+			hasNewcomer = hasNewcomer || (wasOut && !r.KeptOut)
 			continue
 		}
 		if m.barriers.Of(r).unlistedAt == never {
@@ -72,6 +75,11 @@ func (m *Machine) refreshLists(now time.Duration) {
 		}
 		isMember := m.state == StateOperational && m.table.Members.Has(s)
 		r.KeptOut = !isMember || now-m.barriers.Of(r).unlistedAt >= removeAfter*m.timers.QuickProbe
+	}
+	// The detector ignores a daemon that is kept out. If a newcomer must wait (detect/arrival.go), that wait must begin
+	// before my row says that I hear it. Otherwise another member would begin a merge that I then refuse.
+	if hasNewcomer {
+		m.keepPace(now)
 	}
 }
 

@@ -183,6 +183,43 @@ func TestListsChangeOneByOne(t *testing.T) {
 	}
 }
 
+// Members with data wait for a newcomer's round trip. That wait must begin as soon as the first list lets the newcomer
+// in. Otherwise they would report that they hear it, and then refuse the merge that follows from their reports.
+func TestFirstListAddsDaemonInOneChange(t *testing.T) {
+	for seed := range testseed.Of(t, 5, 200) {
+		c := newCluster(t, seed, 4)
+		c.tweak = func(i int, cfg *Config) {
+			if i < 3 {
+				cfg.Listed, cfg.Peers = names(0, 1, 2), cfg.Peers[:3]
+			}
+		}
+		for i := range 3 {
+			c.start(i)
+			c.nodes[i].m.table.SetListVersion(packet.ListVersion{Epoch: 1})
+		}
+		c.within(time.Second, "start", func() bool { return c.together(0, 1, 2) })
+		c.Pass(time.Second)
+		begin := c.Now
+		c.start(3)
+		c.Pass(time.Duration(c.Rand.Int64N(int64(100 * time.Millisecond))))
+		c.lists(0, 0, 1, 2, 3)
+		hasHeard := false
+		c.within(2*time.Second, "merge", func() bool {
+			m := c.nodes[1].m
+			r := m.table.Lookup(c.nodes[3].id.Inc)
+			hears := r != nil && m.table.Rows[0].Heard.Has(r.Slot)
+			if hasHeard && !hears {
+				t.Fatalf("seed %d: a member has ceased to hear the newcomer", seed)
+			}
+			hasHeard = hears
+			return c.together(0, 1, 2, 3)
+		})
+		if n := c.installsSince(1, begin); n != 1 {
+			t.Errorf("seed %d: a member installed %d configurations, want 1", seed, n)
+		}
+	}
+}
+
 // While token timeouts differ, all daemons use the longest timeout and the shortest interval, within bounds.
 func TestPace(t *testing.T) {
 	d := newDuet(t, 1, false)
