@@ -42,3 +42,38 @@ func describe(e Event) string {
 	}
 	return e.Kind.String() + " " + e.Group
 }
+
+// The simulations rely on CheckInvariants to notice each kind of broken state.
+func TestCheckInvariants(t *testing.T) {
+	var (
+		m *Machine
+		r *record
+	)
+	b := full("b")
+	for want, damage := range map[string]func(){
+		"0 records in order":          func() { m.order = nil },
+		"not found by name":           func() { r.name = "h" },
+		"0 views are pending":         func() { r.pending = nil },
+		"a newcomer":                  func() { r.membership = Joining },
+		"VS-6":                        func() { r.installed.remove(full("a"), 2) },
+		"the user has not been told":  func() { r.installed.gone[b], r.signaled = 2, false },
+		"1 messages are postponed":    func() { r.state, r.postponed = Authorize, []*Message{{}} },
+		"a flush request is kept":     func() { r.unasked = true },
+		"it is not installed":         func() { r.head().answered[b] = true },
+		"views are out of order":      func() { r.head().number = r.installed.number },
+		"which has gone":              func() { r.head().remove(b, 3) },
+		"which is not a member":       func() { r.state, r.head().answered[full("c")] = Authorize, true },
+		"are kept apart":              func() { r.early = []*early{{id: r.head().id}} },
+		"0 early answers, counted as": func() { r.earlyN++ },
+	} {
+		s := &script{t: t}
+		for line := range strings.SplitSeq("config;join g;view g 1 join a: a;ok g 1 a;view g 2 join b: a b;flush g;ok g 2 a", ";") {
+			s.run(line)
+		}
+		m, r = s.m, s.m.records["g"]
+		damage()
+		if err := m.CheckInvariants(); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

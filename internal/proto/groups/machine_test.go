@@ -331,3 +331,61 @@ func TestLargeTable(t *testing.T) {
 		t.Fatalf("%d groups and %d daemons with sessions are left", len(m.groups), len(m.rosters))
 	}
 }
+
+// The simulations rely on CheckInvariants to notice each kind of broken state.
+func TestCheckInvariants(t *testing.T) {
+	var (
+		m *Machine
+		g *group
+		s *session
+	)
+	stranger := evs.ProcID{Rank: 9, Name: "x", Inc: 99}
+	for _, row := range []struct {
+		state  State
+		damage func()
+		want   string
+	}{
+		{Stable, func() { m.conf = nil }, "with configuration"},
+		{Stable, func() { m.state = Transitional }, "0 reachable daemons"},
+		{Transitional, func() { m.primary = evs.PrimaryYes }, "PC-7"},
+		{Stable, func() { m.peers = m.peers[:1] }, "stable with peers"},
+		{Learning, func() { m.groups["g"] = &group{} }, "while the table is learned"},
+		{Stable, func() { m.telling = &telling{} }, "a table is sent"},
+		{Transitional, func() { m.peers = nil }, "peers []"},
+		{Transitional, func() { m.peers = append(m.peers, stranger) }, "is not in"},
+		{Transitional, func() { clear(m.came) }, "is out of reach"},
+		{Stable, func() { m.ex.left = 1 }, "exchange is not empty"},
+		{Exchange, func() { m.ex.streams = slices.Repeat([]*stream{{cover: []uint16{0}}}, 2) }, "states out of order"},
+		{Exchange, func() { m.ex.left++ }, "exchange waits for"},
+		{Exchange, func() { m.waitingConfs++ }, "0 configurations wait"},
+		{Exchange, func() { m.ex.queueBytes++ }, "queue of 0 bytes"},
+		{Stable, func() { m.routed = &group{name: "g"} }, "which is gone"},
+		{Stable, func() { g.members = nil }, "with 0 members"},
+		{Stable, func() { g.signalled = true }, "is signalled"},
+		{Stable, func() { g.id[2]++ }, "the digest is"},
+		{Stable, func() { m.names.count++ }, "names: 1 groups, 2 noted"},
+		{Stable, func() { m.names.blocks[0] = []*group{g, g} }, `names: "g" behind "g"`},
+		{Stable, func() { m.ended.count++ }, "ended views: 0 groups"},
+		{Stable, func() { g.members = append(g.members, &s.Member) }, "out of order"},
+		{Stable, func() { s.Proc = stranger }, "GRP-12"},
+		{Transitional, func() { s.Proc = m.conf.Members[1] }, "GRP-7"},
+		{Stable, func() { s.User = "b" }, "not the session of its key"},
+		{Stable, func() { g.locals = nil }, "0 recipients"},
+		{Stable, func() { s.place++ }, "in 1 groups"},
+		{Stable, func() { s.groups.blocks[0] = slices.Repeat([]*group{g}, blockGroups+1) }, "a block of"},
+		{Stable, func() { s.groups.blocks[0][0] = &group{name: "g"} }, `: group "g"`},
+		{Stable, func() { s.home.memberships++ }, "1 memberships, 2 noted"},
+		{Stable, func() { clear(m.byUser) }, "with 0 names"},
+		{Stable, func() { m.byUser["a"].num++ }, "local session"},
+	} {
+		m, _ = inState(t, row.state)
+		if g = m.groups["g"]; g != nil {
+			s = m.session(g.members[0].Proc, g.members[0].Session)
+		}
+		row.damage()
+		m.checked = false
+		if err := m.CheckInvariants(); !strings.Contains(fmt.Sprint(err), row.want) {
+			t.Errorf("%v: got %v, want %q", row.state, err, row.want)
+		}
+	}
+}

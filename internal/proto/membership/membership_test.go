@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
 )
@@ -440,5 +441,31 @@ func TestCausesTold(t *testing.T) {
 		c.within(4*time.Second, "broken link", func() bool { return c.together(0, 1, 2, 3) && c.together(4) })
 		everywhere(c, "members cannot reach each other (d04)", 0, 1, 2, 3)
 		everywhere(c, "members cannot reach each other (d00 d01 d02 d03)", 4)
+	}
+}
+
+// The simulations rely on CheckInvariants to notice each kind of broken state.
+func TestCheckInvariants(t *testing.T) {
+	for _, row := range []struct {
+		state  State
+		damage func(m *Machine)
+		want   string
+	}{
+		{StateOperational, func(m *Machine) { m.known = 0 }, "below that of the ring"},
+		{StateOperational, func(m *Machine) { m.table.Members = peers.Set{} }, "not a member"},
+		{StateOperational, func(m *Machine) { m.stored = 0 }, "is not stored"},
+		{StateOperational, func(m *Machine) { m.table.Rows[1].ID.Name = m.cfg.Me.Name }, "two incarnations"},
+		{StateGather, func(m *Machine) { m.refusing = true }, "not since when"},
+		{StateGather, func(m *Machine) { m.proposal = peers.Set{} }, "without me"},
+		{StateRecover, func(m *Machine) { m.attempt = nil }, "in state recover"},
+		{StateRecover, func(m *Machine) { m.attempt.ring.Seq = m.known + 1 }, "with known"},
+		{StateRecover, func(m *Machine) { m.stored = m.table.Ring.Seq }, "is not stored"},
+	} {
+		d := newDuet(t, 1, true)
+		d.to(row.state)
+		row.damage(d.m)
+		if err := d.m.CheckInvariants(); !strings.Contains(fmt.Sprint(err), row.want) {
+			t.Errorf("%v: got %v, want %q", row.state, err, row.want)
+		}
 	}
 }
