@@ -371,3 +371,57 @@ func TestGuardOutlastsPort(t *testing.T) {
 		}
 	}
 }
+
+// A change of users and roles that fails, or is in effect already, changes nothing.
+func TestVoidAuthChanges(t *testing.T) {
+	long := strings.Repeat("x", MaxAuthName+1)
+	disable, enable := AuthChange{Do: AuthDisable}, AuthChange{Do: AuthEnable}
+	deleteRoot := AuthChange{Do: AuthDeleteUser, User: RootName}
+	demoteRoot := AuthChange{Do: AuthRevokeRole, User: RootName, Role: RootName}
+	for _, row := range []struct {
+		before []AuthChange
+		change AuthChange
+		want   error
+	}{
+		{nil, enable, nil},
+		{[]AuthChange{disable}, disable, nil},
+		{[]AuthChange{disable, deleteRoot}, enable, ErrNoRootUser},
+		{[]AuthChange{disable, demoteRoot}, enable, ErrNoRootRole},
+		{nil, deleteRoot, ErrAuthChange},
+		{nil, demoteRoot, ErrAuthChange},
+		{nil, AuthChange{Do: AuthAddUser}, ErrNoUser},
+		{nil, AuthChange{Do: AuthAddUser, User: long}, ErrAuthName},
+		{nil, AuthChange{Do: AuthAddUser, User: "ann", Hash: "new"}, ErrUserExists},
+		{nil, AuthChange{Do: AuthSetPassword, User: "eve"}, ErrUnknownUser},
+		{nil, AuthChange{Do: AuthGrantRole, User: "ann", Role: "r9"}, ErrUnknownRole},
+		{nil, AuthChange{Do: AuthAddRole}, ErrEmptyRole},
+		{nil, AuthChange{Do: AuthAddRole, Role: long}, ErrAuthName},
+		{nil, AuthChange{Do: AuthDeleteRole, Role: "r9"}, ErrUnknownRole},
+	} {
+		c := withUsers(t)
+		for _, change := range row.before {
+			_ = c.changeAuth(change)
+		}
+		before := c.s.store.Auth().Append(nil)
+		err := c.changeAuth(row.change)
+		if !errors.Is(err, row.want) || !bytes.Equal(c.s.store.Auth().Append(nil), before) {
+			t.Errorf("%+v: got %v, want %v and no change", row.change, err, row.want)
+		}
+	}
+}
+
+// A backup cannot bring users and roles that no changes could have created.
+func TestInvalidAuth(t *testing.T) {
+	for want, a := range map[string]Auth{
+		`user "a" is out of order`: {Users: []User{{Name: "b"}, {Name: "a"}}},
+		`role "a" is out of order`: {Roles: []Role{{Name: "b"}, {Name: "a"}}},
+		`"a" is unknown`:           {Users: []User{{Name: "a", Roles: []string{"r"}}}},
+		"without a right":          {Roles: []Role{{Name: "r", Grants: []Grant{{Keys: AllKeys}}}}},
+		"no user root with":        {Enabled: true, Users: []User{{Name: RootName}}},
+		"delete some":              {Users: []User{{Name: "a", Hash: strings.Repeat("x", MaxAuthBytes)}}},
+	} {
+		if _, err := ReadAuth(a.Append(nil)); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

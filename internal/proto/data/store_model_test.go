@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"testing"
 )
 
 // plainKeys are the keys of the store at one revision.
@@ -282,4 +283,28 @@ func showEvents(events []Event) string {
 		fmt.Fprintf(&b, "%s deleted %t previous %s\n", showKey(&e.KeyValue), e.Deleted, showKey(e.Previous))
 	}
 	return b.String()
+}
+
+// A view lists a long range only when the caller reads it. The keys and their promised size must fit the model.
+func TestListingsOfView(t *testing.T) {
+	c, model := withStore(DefaultBytes), &plainStore{keys: plainKeys{}}
+	for i := range 30 {
+		op := putOp(fmt.Sprint(i*7%20), i%4+1)
+		c.storeOps(op)
+		revision, old := int64(i+2), model.keys[string(op.Key)]
+		model.keys[string(op.Key)] = KeyValue{
+			Key: op.Key, Value: op.Value, Create: cmp.Or(old.Create, revision), Mod: revision, Version: old.Version + 1,
+		}
+	}
+	for _, q := range []Query{
+		{Limit: fewKeys + 1}, {KeysOnly: true, MinMod: 20}, {Descending: true},
+		{SortBy: FieldMod, Limit: fewKeys + 1, MaxCreate: 15}, {SortBy: FieldValue, KeysOnly: true},
+	} {
+		got := c.s.StoreView().Answer(&Txn{Then: []Op{{Kind: OpRange, Keys: allKeys, Query: q}}}, nil).Results[0]
+		want := model.query(allKeys, &q)
+		want.Revision = 31
+		if got, want := showResult(&got), showResult(&want); got != want {
+			t.Errorf("%+v:\n got %s\nwant %s", q, got, want)
+		}
+	}
 }

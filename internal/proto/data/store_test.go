@@ -256,3 +256,15 @@ func TestChangesBesideUnlistedRange(t *testing.T) {
 		}
 	}
 }
+
+func TestInvalidImports(t *testing.T) {
+	for want, m := range map[string]Import{
+		"a time left within": {Leases: []LeaseInfo{{ID: 1, TTL: time.Second, Left: time.Minute}}},
+		"a key has 1 to":     {Keys: []StoredKey{{}}},
+		"beside a lease":     {Keys: []StoredKey{{KeyValue{Key: []byte("k"), Lease: 1}, time.Second}}},
+	} {
+		if err := m.Check(); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}

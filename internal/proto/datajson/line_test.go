@@ -5,6 +5,7 @@ package datajson
 import (
 	"bytes"
 	"reflect"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
@@ -55,4 +56,21 @@ func FuzzParseLine(f *testing.F) {
 			t.Errorf("%q: %+v, and again %+v, %v", b, l, again, err)
 		}
 	})
+}
+
+// An import refuses a line that it could not store as written.
+func TestLineMistakes(t *testing.T) {
+	long := strings.Repeat("x", update.MaxKey+1)
+	for fields, want := range map[string]string{
+		`"map":"m","machine":"m","key":"k"`: `either a "map" or a "machine"`,
+		`"counter":"c","ttl":5`:             `only the entry of a map has a "ttl"`,
+		`"map":"m","key":"k","ttl":-1`:      `"ttl"`,
+		`"counter":"c","key":"k"`:           `a counter has only a "value"`,
+		`"counter":"` + long + `"`:          "the name has 1025 bytes",
+		`"map":"m","key":"` + long + `"`:    "the key has 1025 bytes",
+	} {
+		if _, err := ParseLine([]byte("{" + fields + `,"value":1}`)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.80s: got %v, want %s", fields, err, want)
+		}
+	}
 }

@@ -115,3 +115,43 @@ func TestFarTooManyOperations(t *testing.T) {
 		t.Errorf("a value with a long list: %v", err)
 	}
 }
+
+// A field that a request would ignore is a mistake, and the error names it.
+func TestRequestMistakes(t *testing.T) {
+	const (
+		get       = `"do":"get","map":"m","key":"k",`
+		storeKeys = `"do":"import","space":"etcd","map":"keys",`
+		transact  = `"do":"transact","then":`
+	)
+	for fields, want := range map[string]string{
+		get + `"page":1`:                         `get takes no "page"`,
+		get + `"snapshot":"s"`:                   `"snapshot" is only for list`,
+		get + `"exact":"AA=="`:                   `get takes no "exact"`,
+		get + `"room":true`:                      `"room" is only for an export`,
+		get + `"machines":true`:                  `get takes no "machines"`,
+		get + `"all":true`:                       `get takes no "all"`,
+		get + `"format":2`:                       `get takes no "format"`,
+		get + `"unmark":"r"`:                     `"unmark" is only for an import`,
+		get + `"users":true`:                     `"users" is only for export`,
+		get + `"auth":"AA=="`:                    `"auth" is only for an import`,
+		`"do":"get","space":"etcd","key":"k"`:    `etcd's keys are in the map keys`,
+		`"do":"add","counter":"c","raw":true`:    `add takes no "raw"`,
+		`"do":"spaces","map":"m"`:                `neither a "map" nor a "counter"`,
+		`"do":"export","map":"m"`:                `takes only a "space"`,
+		`"do":"export","page":-1`:                `a number from 1`,
+		`"do":"export","users":true`:             `only the space "etcd" has users`,
+		`"do":"import","exact":"AA=="`:           `"exact" is malformed`,
+		storeKeys + `"exact":"AA=="`:             `with "exact" takes only a "space"`,
+		storeKeys + `"unmark":"root"`:            `only a role that begins with`,
+		storeKeys + `"auth":"AA=="`:              `users and roles are damaged`,
+		storeKeys + `"auth":"AA==","revision":1`: `takes only the "space" and the "map"`,
+
+		transact + `[{"do":"put","machine":true,"value":1}]`:                            `needs the name of a state machine`,
+		transact + `[{"do":"delete","map":"m","key":"k","restore":true}]`:               `are for a put into a map`,
+		`"do":"list","map":"m","prefix":"` + strings.Repeat("x", update.MaxKey+1) + `"`: `"prefix" has 1025 bytes`,
+	} {
+		if _, err := ParseRequest([]byte("{" + fields + "}")); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.80s: got %v, want %s", fields, err, want)
+		}
+	}
+}

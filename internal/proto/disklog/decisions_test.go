@@ -5,6 +5,7 @@ package disklog
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"evensong/internal/proto/update"
@@ -176,5 +177,25 @@ func TestAdoptionWaitsForFirstList(t *testing.T) {
 	_, _, err := l.Adopt("a", true, 3)
 	if _, isPending := errors.AsType[Pending](err); !isPending {
 		t.Errorf("Adopt returns %v", err)
+	}
+}
+
+// After the daemons have lost updates, the higher index does not show which store is newer.
+func TestAdoptionOfUnconfirmedStore(t *testing.T) {
+	for _, isConfirmed := range []bool{true, false} {
+		l := &Log{Stores: healthyScene().stores}
+		l.Stores[0].Index++
+		for i := range l.Stores {
+			s := &l.Stores[i]
+			s.State, s.Checked, s.Copies = Waiting, l.Incarnation(), 2
+			if !isConfirmed {
+				s.HideEpoch()
+			}
+		}
+		_, _, plain := l.Adopt("a", false, 3)
+		_, _, forced := l.Adopt("a", true, 3)
+		if forced != nil || (plain == nil) != isConfirmed || plain != nil && !strings.Contains(plain.Error(), "may both have") {
+			t.Errorf("confirmed %t: Adopt returns %v, and with force %v", isConfirmed, plain, forced)
+		}
 	}
 }

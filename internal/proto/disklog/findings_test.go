@@ -100,6 +100,7 @@ func TestFindingsAndProbes(t *testing.T) {
 			"waiting!", `again; it waits for "a"`, failsMachines},
 		{func(s *scene) { s.unborn(); s.rawBase = update.Importing }, "waiting!", "import", failsMachines},
 		{func(s *scene) { s.rawBase = `{"Version":2147483647}` }, "waiting", "later release", passes},
+		{func(s *scene) { s.stores[1].IsRecent, s.stores[1].Saved = true, "old.db" }, "saved!", `"b" has "old.db"`, passes},
 	} {
 		s := healthyScene()
 		row.edit(s)
@@ -189,5 +190,30 @@ func TestOverviewIsBounded(t *testing.T) {
 	text, err := json.Marshal(&o)
 	if err != nil || len(o.Stores) != maxShownStores || len(text) > 64<<10 {
 		t.Errorf("%d stores in %d bytes: %v", len(o.Stores), len(text), err)
+	}
+}
+
+func TestOverviewOfMembership(t *testing.T) {
+	for want, o := range map[string]Overview{
+		"":                                     {},
+		"copies: 2 (chosen)":                   {Copies: 2, Chosen: true},
+		`roster: "a"; copies: 1; refused: "b"`: {Copies: 1, Roster: []string{"a"}, Refused: []string{"b"}},
+	} {
+		if got := o.Membership(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+// An overview must not present a log as running if it has missed an entry on which the members decide.
+func TestOverviewOfUnreadableEntries(t *testing.T) {
+	for key, value := range map[string][]byte{
+		(&Store{ID: 1}).EntryKey(): []byte("?"), RosterKey: make([]byte, maxShownBytes), RestoreKey: []byte("{}"),
+	} {
+		var e Entries
+		e.Set(key, value, 1, 0)
+		if o := e.Overview(1, 0, 0); o.String() != LogUnreadable+"; no store runs" {
+			t.Errorf("%q: %v", key, &o)
+		}
 	}
 }
