@@ -147,12 +147,17 @@ func (cfg *Config) resolved() (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	advertise := config.Field{Name: "Advertise", Flag: "advertise", Value: cfg.Advertise}
+	if cfg.AdvertiseHost != "" {
+		advertise.Name, advertise.Value = "AdvertiseHost", cfg.AdvertiseHost
+	}
 	c, err = config.Embed(c, []config.Field{
 		{Name: "Name", Flag: "name", Value: cfg.Name},
 		{Name: "Transport", Flag: "transport", Value: cfg.Transport},
-		{Name: "Advertise", Flag: "advertise", Value: cfg.Advertise},
+		advertise,
 		{Name: "PlainRing", Flag: "accelerated-ring", Value: strconv.FormatBool(!cfg.PlainRing)},
 		{Name: "Join", Flag: "join", Value: cfg.Join},
+		{Name: "FirstVoters", Flag: "first-voters", Value: cfg.FirstVoters},
 		{Name: "DataLimit", Flag: "data-limit", Value: cfg.DataLimit},
 		{Name: "DangerousMonitor", Flag: "dangerous-monitor", Value: cfg.DangerousMonitor},
 		{Name: "EtcdListen", Flag: "etcd-listen", Value: cfg.EtcdListen},

@@ -84,6 +84,8 @@ func TestSameAsServe(t *testing.T) {
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
 		{"PlainRing", func(c *Config) { c.PlainRing = true }, "--accelerated-ring=false"},
 		{"Join", func(c *Config) { c.Join = true }, "--join=true"},
+		{"FirstVoters", func(c *Config) { c.Join, c.FirstVoters = true, []string{"a"} }, "--join=true --first-voters=a"},
+		{"AdvertiseHost", func(c *Config) { c.AdvertiseHost = "A.example" }, "--advertise=a.example:4803"},
 		{"StateDir", func(c *Config) { c.StateDir = dir }, "--state-dir=" + dir},
 		{"DataInMemory", func(c *Config) { c.DataInMemory = true }, "--data-durability=memory"},
 		{"DataLimit", func(c *Config) { c.DataLimit = 2 << 20 }, "--data-limit=2MiB"},

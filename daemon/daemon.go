@@ -104,22 +104,28 @@ type Config struct {
 	Peers []netip.AddrPort
 	// PeerHosts are more peers, each as "host" or "host:port", with a host name or an IP address. A host name can stand
 	// for several daemons. Start waits up to 5 s for the first lookup, so that the daemon meets these peers before it
-	// serves its clients. The daemon repeats the lookup every 10 s while it is alone, and otherwise every minute. It
-	// logs names that it cannot find.
+	// serves its clients. The daemon repeats the lookup each second while it lacks a voter or the data, every 10 s
+	// while it is alone, and otherwise every minute. It logs names that it cannot find.
 	PeerHosts []string
+
+	// AdvertiseHost is the host name at which the other members find this one, as "host" or "host:port". They remember
+	// it, and look it up each second while this voter is absent, so its IP address may change. It works on UDP and
+	// TCP, also behind NAT or a proxy. A member with a host name never merges its data with other data.
+	AdvertiseHost string
 
 	// Transport says how the daemons reach each other: "udp" or "tcp". Empty means "udp", or "tcp" with Streams. On
 	// TCP, each daemon must be able to dial each other one. To switch a running cluster, restart one daemon after the
 	// other with "both", and then again with the new value. There is no automatic fallback.
 	Transport string
-	// Advertise is the address at which the other daemons dial this one over TCP. Set it behind a proxy or NAT. The
-	// zero value means Bind, or the Addr of Streams. If that stands for all addresses, it means the local address of
-	// each connection.
+	// Advertise is the IP address at which the other daemons dial this one over TCP, if it has no AdvertiseHost. Set it
+	// behind a proxy or NAT. The zero value means Bind, or the Addr of Streams. If that stands for all addresses, it
+	// means the local address of each connection.
 	Advertise netip.AddrPort
 	// Streams, if not nil, replaces the daemon's TCP port, so that the ring can share your program's port, or use its
-	// TLS or tunnel. Dial gets IP addresses with ports, and must return when its context ends. A tunnel without such
-	// addresses can invent them, for example in fd00::/8. Each connection begins with the byte 0xE5, with which neither
-	// HTTP nor TLS begins. Plain *net.TCPConn connections take the least CPU time. If a tunnel multiplexes the
+	// TLS or tunnel. Dial gets the AdvertiseHost of a member that has one, and otherwise an IP address, each with a
+	// port. It also gets those of PeerHosts that DNS does not know, if this member has AdvertiseHost. It must return
+	// when its context ends. Each connection begins with the byte 0xE5, with which neither HTTP nor TLS begins.
+	// Plain *net.TCPConn connections take the least CPU time. If a tunnel multiplexes the
 	// connections with other calls, these delay the whole ring. The daemon cannot tell whether your connections are
 	// authenticated, so set ClusterKey if members that no other one lists must join.
 	//
@@ -146,11 +152,16 @@ type Config struct {
 	// client.WithPrimary.
 	Voters []string
 
-	// Join says that the data exists elsewhere. The member never bootstraps by itself and needs no Voters, so its
-	// settings never need to change. Call Daemon.Bootstrap once for a new cluster, and Daemon.AddVoter for each further
-	// voter. While the member is empty, it takes only the data that one of its peers has. With Join, the names in
-	// Voters count as peers, and none of them becomes a voter by that list.
+	// Join says that the data exists elsewhere. The member needs no Voters, so its settings never need to change.
+	// Its peers are only places to look, and may be a Service or a load balancer. While the member is empty, it takes
+	// only the data that one of its peers has. For a new cluster, set FirstVoters or call Daemon.Bootstrap once. Call
+	// Daemon.AddVoter for each further voter. With Join, the names in Voters count as peers, and none of them becomes
+	// a voter by that list.
 	Join bool
+	// FirstVoters are the names of the members with Join that create the data together if no cluster exists. The
+	// peers must resolve to all members, ready or not. The data begins 5 s after each of these addresses has answered,
+	// if no member has data. The list has no other effect, so it need not have this member, and never needs a change.
+	FirstVoters []string
 
 	// Listen are the TCP addresses for clients in other processes. Port 0 selects a free port: see Daemon.ListenAddrs.
 	// Daemon.Open and Daemon.Dial need neither Listen nor Unix.

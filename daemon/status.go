@@ -78,8 +78,9 @@ type Status struct {
 // Voter is a daemon that counts for the majority of the replicated data.
 type Voter struct {
 	Name      string
-	Connected bool // it is in Status.Members
-	Complete  bool // it has all updates, votes and can write, and its stores of disk machines have their data
+	Connected bool   // it is in Status.Members
+	Complete  bool   // it has all updates, votes and can write, and its stores of disk machines have their data
+	Address   string // its AdvertiseHost, with the port; empty: it has none, or this daemon has not learned it
 }
 
 // Copy describes the replicated data of a connected daemon.
@@ -120,7 +121,7 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	}
 	for _, v := range data.Voters {
 		name := long(v.Name)
-		s.Voters = append(s.Voters, Voter{name, slices.Contains(s.Members, name), v.Complete})
+		s.Voters = append(s.Voters, Voter{name, slices.Contains(s.Members, name), v.Complete, v.Address})
 	}
 	for _, name := range data.MayStop() {
 		s.MayStop = append(s.MayStop, long(name))

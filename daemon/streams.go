@@ -22,6 +22,9 @@ type Streams = replicated.Streams
 
 // peering sets how the daemon connects to the others, except for the fields that package config parses.
 func (cfg *Config) peering(c *config.Config) error {
+	if cfg.Advertise.IsValid() && cfg.AdvertiseHost != "" {
+		return errors.New("both Advertise and AdvertiseHost are set; set only one")
+	}
 	if cfg.PeerTLS != nil {
 		trust, err := streams.NewTrust(cfg.PeerTLS)
 		if err != nil {
@@ -40,8 +43,10 @@ func (cfg *Config) peering(c *config.Config) error {
 		return nil
 	case cfg.Bind.IsValid():
 		return errors.New("the field Bind has no effect with Streams; remove it, or set Advertise")
+	case err != nil && cfg.AdvertiseHost != "":
+		own = netip.AddrPortFrom(netip.IPv6Unspecified(), DefaultPort)
 	case err != nil && !cfg.Advertise.IsValid():
-		return fmt.Errorf("the Addr of Streams, %q, is not an IP address with a port; set Advertise", cfg.Streams.Addr())
+		return fmt.Errorf("the Addr of Streams, %q, is not an IP address with a port; set AdvertiseHost", cfg.Streams.Addr())
 	case err != nil:
 		own = cfg.Advertise
 	}

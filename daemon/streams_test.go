@@ -113,6 +113,55 @@ func TestClusterOnStreams(t *testing.T) {
 	}
 }
 
+// byName is a program's Streams that know only host names.
+type byName struct {
+	net.Listener
+	routes map[string]string
+}
+
+func (byName) Addr() net.Addr { return memberAddr("tunnel") }
+
+func (s byName) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", s.routes[address])
+}
+
+// The third member learns the name of the second from the first. Daemon.Streams uses the names, too.
+func TestDialerGetsHostNames(t *testing.T) {
+	testlong.Test(t, "a whole cluster")
+	routes := map[string]string{}
+	var all []Config
+	for _, name := range []string{"a", "b", "c"} {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		routes[name+".invalid:4803"] = l.Addr().String()
+		all = append(all, Config{Name: name, AdvertiseHost: name + ".invalid", Streams: byName{l, routes}, Join: true,
+			PeerHosts: []string{"a.invalid"}, ClusterKey: streamKey})
+	}
+	dns := useSlowDNS(t)
+	var ds []*Daemon
+	for i, cfg := range all {
+		d := startOn(t.Context(), t, testrig.OnSockets(t), cfg, dns)
+		step := func(ctx context.Context) error { return d.AddVoter(ctx, d.Name()) }
+		if i == 0 {
+			step = d.Bootstrap
+		}
+		if err := step(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		ds = append(ds, d)
+	}
+	var ends [2]Streams
+	for i := range ends {
+		var err error
+		if ends[i], err = ds[1+i].Streams("db"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	exchange(t, ends[0], ends[1])
+}
+
 func TestTCPOpensNoUDP(t *testing.T) {
 	onBothLoops(t, func(t *testing.T, start func(Config) *Daemon) {
 		d := start(Config{Name: "a", Bind: testport.Addr(t), Transport: "tcp"})
@@ -321,6 +370,7 @@ func TestStreamSettings(t *testing.T) {
 		"always verify":         {Transport: "tcp", PeerTLS: without(func(c *tls.Config) { c.InsecureSkipVerify = true })},
 		"Bind has no effect":    {Streams: listen(""), Bind: loopback},
 		"Streams on UDP":        {Streams: listen(""), Transport: "udp"},
+		"set only one":          {Transport: "tcp", Advertise: loopback, AdvertiseHost: "a.example"},
 		"set Advertise":         {Streams: listen("db1:4803")},
 		"port with Config.Bind": {Transport: "tcp", Bind: all, Listen: []netip.AddrPort{all}},
 	} {

@@ -5,9 +5,9 @@
 //
 // The gate holds the packets of an unknown daemon while the two exchange rosters of their voters (contacts.go). The
 // rosters decide whether they are strangers (strangers.go). A daemon without voters borrows those of a sponsor
-// (sponsor.go), and voters remember each other across restarts (known.go). listed.go says which daemons a daemon
-// without a key lists.
+// (sponsor.go), and voters remember each other across restarts (known.go) and seek each other (calls.go). named.go has
+// the stricter rules of a daemon with a host name. listed.go says which daemons a daemon without a key lists.
 //
 // The gate owns the contacts, the roster and the known voters. It reads the table of package peers, and acts through a
-// Host. docs/protocol/membership.md describes the rules under "Other clusters".
+// Host. docs/protocol/membership.md describes the rules under "Other clusters", and joining.md those for host names.
 package admit

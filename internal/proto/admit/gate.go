@@ -19,9 +19,11 @@ type Config struct {
 	Me         evs.ProcID
 	Peers      []netip.AddrPort
 	PeerDigest uint64
+	Host       string
 
 	Named, DataVoters, Listed, Daemons, Voters []string
 	HasUnresolved, Join, Placed, ListedOnly    bool
+	Dials                                      bool
 	TokenTimeout, ProbeInterval                time.Duration
 }
 
@@ -34,8 +36,8 @@ type Host interface {
 	Refuse(now time.Duration, r *peers.Row)
 	// Release hands over a Join or probe that the gate has held.
 	Release(now time.Duration, from netip.AddrPort, probe bool, j *packet.Join)
-	// Report logs a lasting refusal. isUninvited says that this daemon has no voters, and waits for its peers.
-	Report(id evs.ProcID, addr netip.AddrPort, isUninvited bool)
+	// Report logs a lasting refusal.
+	Report(id evs.ProcID, addr netip.AddrPort, why Refusal)
 	// Send seals and sends an encoded roster, which begins with room for the header.
 	Send(to netip.AddrPort, roster []byte)
 	// Announce sends a Join or probe soon, because FoundAddrs has a new address.
@@ -64,15 +66,21 @@ type Gate struct {
 	family        uint64   // see Data
 	presentVoters []string // the present voters of the data
 	knownVoters   KnownVoters
-	isUnsaved     bool // knownVoters have changed since TakeKnownVoters
+	suspended     *KnownVoters // the stored voters, while the settings suspend some of them (known.go)
+	isUnsaved     bool         // knownVoters have changed since TakeKnownVoters
+
+	resolved map[string][]netip.AddrPort // by the host name of an absent voter (calls.go)
+	soughtAt time.Duration               // when a daemon with data last called this one as its voter
 }
 
 // New returns a gate that remembers the voters from stable storage. It keeps the slices of cfg.
 func New(cfg Config, table *peers.Table, stored KnownVoters, now time.Duration) *Gate {
 	g := &Gate{
 		cfg: cfg, table: table, aliases: map[netip.AddrPort]netip.AddrPort{},
-		contactByInc: map[evs.Incarnation]*contact{}, knownVoters: stored.forPeers(cfg.PeerDigest),
+		contactByInc: map[evs.Incarnation]*contact{},
+		resolved:     map[string][]netip.AddrPort{}, soughtAt: never,
 	}
+	g.restore(stored)
 	g.updateRoster(now)
 	return g
 }

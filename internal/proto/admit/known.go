@@ -3,29 +3,32 @@
 package admit
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"time"
 
 	"evensong/internal/proto/packet"
+	"evensong/internal/proto/peers"
 )
 
-// A daemon remembers two things about the voters of its data, also across a restart.
+// A daemon remembers the voters of its data, also across a restart.
 //
 // Their past names let a removed voter return, and a daemon with an old list join (strangers.go). Snapshots forget
 // them. The daemon learns them only from its data, and from daemons with the same data.
 //
-// Their last addresses let voters meet whose configured peers are gone. Another program may have taken such an address.
-// So the daemon sends it no Join, only a small request that names the voter and the data. All other daemons ignore
-// that. The addresses count only with the configured peers of that time: a copy of a machine gets other peers, and must
-// not find the originals.
+// Their last addresses and their host names let voters meet whose configured peers are gone (calls.go). A copy of a
+// machine must not find the originals, so other settings suspend both (JOIN-11).
 
 // KnownVoters is what a daemon stores about the voters of its data. Its slices are never changed.
 type KnownVoters struct {
 	Family uint64            // first epoch of the data
+	Origin uint64            // see packet.Ancestry; zero: the bootstrap may be incomplete (JOIN-3)
 	Past   []packet.NameHash // present and past voters, the newest last; at most packet.MaxRosterVoters
 	Peers  uint64            // the Config.PeerDigest with which the daemon has learned Addrs
 	Addrs  []VoterAddr       // of the present voters, except this daemon
+	Host   string            // the Config.Host with which the daemon has learned Addrs and Hosts
+	Hosts  []packet.HostName // of the present voters, except this daemon
 }
 
 // VoterAddr is the address from which a voter last sent as a member.
@@ -38,16 +41,22 @@ type VoterAddr struct {
 type Data struct {
 	Family      uint64   // first epoch; zero: the daemon has no data
 	IsRecovered bool     // a recovery has created the family, so daemons of the previous one must still meet it
+	IsSettled   bool     // the data has committed, or has an update
+	Commits     bool     // this daemon is in a quorum
 	Voters      []string // present voters
 	Past        []string // all voters that the log has, the newest last
 }
 
-// forPeers returns k without the addresses that belong to other configured peers.
-func (k KnownVoters) forPeers(digest uint64) KnownVoters {
-	if k.Peers != digest {
-		k.Addrs = nil
+// restore takes the stored voters, without the parts that belong to other settings.
+func (g *Gate) restore(stored KnownVoters) {
+	g.knownVoters = stored
+	isCopy := stored.Host != "" && g.cfg.Host != "" && stored.Host != g.cfg.Host
+	if isCopy {
+		g.knownVoters.Hosts = nil
 	}
-	return k
+	if isCopy || (g.cfg.PeerDigest != 0 && stored.Peers != g.cfg.PeerDigest) {
+		g.knownVoters.Addrs, g.suspended = nil, &stored
+	}
 }
 
 // SetData tells the gate about the data, whose family or voters have changed. The gate keeps d.Voters.
@@ -58,9 +67,15 @@ func (g *Gate) SetData(now time.Duration, d Data) {
 	if d.Family != 0 {
 		next := g.knownVoters
 		if next.Family != d.Family && !isSuccessor {
-			next = KnownVoters{} // those were the voters of other data
+			next, g.suspended = KnownVoters{}, nil // those were the voters of other data
+		}
+		if d.Commits && g.suspended != nil {
+			g.suspended, g.isUnsaved = nil, true
 		}
 		next.Family = d.Family
+		if d.IsSettled {
+			next.Origin = cmp.Or(next.Origin, d.Family)
+		}
 		for _, name := range d.Past {
 			h := packet.HashName(name)
 			isVoter := func(o packet.NameHash) bool { return o == h }
@@ -69,8 +84,7 @@ func (g *Gate) SetData(now time.Duration, d Data) {
 		next.Past = next.Past[max(len(next.Past)-packet.MaxRosterVoters, 0):]
 		g.remember(next)
 	}
-	g.RememberAddrs()
-	g.updateRoster(now)
+	g.RememberMembers(now)
 }
 
 // hasFamily reports whether this daemon has data of a family.
@@ -91,39 +105,54 @@ func (g *Gate) addPastVoters(now time.Duration, voters []packet.NameHash) {
 	}
 }
 
-// RememberAddrs takes the addresses of the voters in my configuration. An absent voter keeps its last address.
-func (g *Gate) RememberAddrs() {
-	if g.family == 0 {
-		return
-	}
-	next := g.knownVoters
-	next.Addrs = nil
-	for _, name := range g.presentVoters {
-		var addr netip.AddrPort
-		for _, v := range g.knownVoters.Addrs {
-			if v.Name == name {
-				addr = v.Addr
+// RememberMembers takes the addresses of the voters in my configuration, and the host names and the origin that my
+// contacts know. An absent voter keeps its last address.
+func (g *Gate) RememberMembers(now time.Duration) {
+	if g.family != 0 {
+		next := g.knownVoters
+		next.Origin, next.Addrs, next.Hosts = g.oldestOrigin(), nil, nil
+		for _, name := range g.presentVoters {
+			if addr := g.addrOfVoter(name); addr.IsValid() {
+				next.Addrs = append(next.Addrs, VoterAddr{name, addr})
+			}
+			if host := g.HostOf(name); host != "" && name != g.cfg.Me.Name {
+				next.Hosts = append(next.Hosts, packet.HostName{Name: name, Host: host})
 			}
 		}
-		for _, s := range g.table.Order {
-			r := g.table.Rows[s]
-			isOtherMember := s != 0 && g.table.Members.Has(s)
-			if isOtherMember && r.ID.Name == name && r.AddrDirect {
-				addr = r.Addr
-			}
-		}
-		if addr.IsValid() {
-			next.Addrs = append(next.Addrs, VoterAddr{name, addr})
+		g.remember(next)
+	}
+	g.updateRoster(now)
+}
+
+// addrOfVoter returns the address of a member, or else the remembered one.
+func (g *Gate) addrOfVoter(name string) netip.AddrPort {
+	if r := g.member(name); r != nil && r.AddrDirect {
+		return r.Addr
+	}
+	for _, v := range g.knownVoters.Addrs {
+		if v.Name == name {
+			return v.Addr
 		}
 	}
-	g.remember(next)
+	return netip.AddrPort{}
+}
+
+// member returns the row of the other member of my configuration that has a name, or nil.
+func (g *Gate) member(name string) *peers.Row {
+	for _, s := range g.table.Order {
+		if r := g.table.Rows[s]; s != 0 && g.table.Members.Has(s) && r.ID.Name == name {
+			return r
+		}
+	}
+	return nil
 }
 
 func (g *Gate) remember(next KnownVoters) {
 	was := &g.knownVoters
-	next.Peers = g.cfg.PeerDigest
-	hasOtherOwner := next.Family != was.Family || next.Peers != was.Peers
-	if hasOtherOwner || !slices.Equal(next.Past, was.Past) || !slices.Equal(next.Addrs, was.Addrs) {
+	next.Peers, next.Host = cmp.Or(g.cfg.PeerDigest, next.Peers), cmp.Or(g.cfg.Host, next.Host)
+	hasOtherData := next.Family != was.Family || next.Origin != was.Origin || !slices.Equal(next.Past, was.Past)
+	hasOtherSettings := next.Peers != was.Peers || next.Host != was.Host
+	if hasOtherData || hasOtherSettings || !slices.Equal(next.Addrs, was.Addrs) || !slices.Equal(next.Hosts, was.Hosts) {
 		g.knownVoters = next
 		g.isUnsaved = true
 	}
@@ -135,50 +164,9 @@ func (g *Gate) TakeKnownVoters() *KnownVoters {
 		return nil
 	}
 	g.isUnsaved = false
-	return new(g.knownVoters)
-}
-
-// shouldSeek reports whether this daemon seeks a voter at its remembered address. A file has the addresses of its
-// daemons.
-func (g *Gate) shouldSeek(v VoterAddr) bool {
-	isConfigured := slices.Contains(g.cfg.Peers, v.Addr) || g.cfg.Listed != nil
-	return g.family != 0 && !isConfigured && !slices.ContainsFunc(g.table.Order, func(s int) bool {
-		return g.table.Rows[s].ID.Name == v.Name && g.table.Rows[s].Answered
-	})
-}
-
-// SoughtVoters returns the voters that have not answered since the start.
-func (g *Gate) SoughtVoters() (sought []VoterAddr) {
-	for _, v := range g.knownVoters.Addrs {
-		if !g.isClosed && g.shouldSeek(v) {
-			sought = append(sought, v)
-		}
+	k := g.knownVoters
+	if s := g.suspended; s != nil {
+		k.Peers, k.Addrs, k.Host, k.Hosts = s.Peers, s.Addrs, s.Host, s.Hosts
 	}
-	return sought
-}
-
-// RequestFor returns the request for the remembered address of a voter, in the form that Host.Send takes.
-func (g *Gate) RequestFor(v VoterAddr) []byte {
-	p := packet.Roster{Asks: true, Family: g.family, Name: g.cfg.Me.Name, Seeks: v.Name}
-	return packet.AppendRoster(make([]byte, packet.HeaderSize), &p)
-}
-
-// maybeMarkFound lets Joins and probes go to c, if it is a sought voter.
-func (g *Gate) maybeMarkFound(now time.Duration, c *contact, host Host) {
-	v := VoterAddr{c.id.Name, c.addr}
-	isFound := g.hasFamily(c.roster.Family) && slices.Contains(g.knownVoters.Addrs, v) && g.shouldSeek(v)
-	if isFound && !c.isFound && host.IsEstablished() {
-		c.isFound = true
-		host.Announce(now)
-	}
-}
-
-// FoundAddrs returns the addresses of the sought voters that have answered a request, and no Join yet.
-func (g *Gate) FoundAddrs(now time.Duration) (addrs []netip.AddrPort) {
-	for _, c := range g.contacts {
-		if c.isFound && g.isRecent(now, c) && g.shouldSeek(VoterAddr{c.id.Name, c.addr}) {
-			addrs = append(addrs, c.addr)
-		}
-	}
-	return addrs
+	return &k
 }

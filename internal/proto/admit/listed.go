@@ -13,10 +13,7 @@ import (
 // Lists reports whether this daemon lists another one by itself, under Config.ListedOnly. from is the source of that
 // daemon's packets, or invalid if none has come. membership/unlisted.go adds the daemons that other members list.
 func (g *Gate) Lists(name string, from netip.AddrPort) bool {
-	if g.IsConfigured(name, from) || from.Addr().IsLoopback() {
-		return true
-	}
-	return from.IsValid() && slices.ContainsFunc(g.cfg.Peers, func(a netip.AddrPort) bool { return g.aliases[a] == from })
+	return g.IsConfigured(name, from) || from.Addr().IsLoopback() || g.IsPeer(from)
 }
 
 // SetAlias records that the daemon at the address of a peer sends from source, for example behind a load balancer.

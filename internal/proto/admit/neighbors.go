@@ -29,7 +29,8 @@ import (
 // does not prefer it to the member with its name.
 func (g *Gate) HasOtherData(inc evs.Incarnation) bool {
 	own, theirs := cmp.Or(g.family, g.familyOf(g.home)), g.familyOf(inc)
-	return own != 0 && theirs != 0 && own != theirs && !g.isPreferred(g.contactByInc[inc])
+	c := g.contactByInc[inc]
+	return (own != 0 && theirs != 0 && own != theirs && !g.isPreferred(c)) || (c != nil && g.isApart(c))
 }
 
 // isPreferred reports whether c is in place and among the configured peers, while its namesake is out of place.

@@ -43,13 +43,18 @@ func (g *Gate) Strangers(now time.Duration) (list []Stranger) {
 
 // RefusesAt reports whether the daemon that has last sent from an address is refused.
 func (g *Gate) RefusesAt(a netip.AddrPort) bool {
-	var last *contact
+	last := g.lastAt(a)
+	return last != nil && last.isNoted
+}
+
+// lastAt returns the contact that has last sent from an address, or nil.
+func (g *Gate) lastAt(a netip.AddrPort) (last *contact) {
 	for _, c := range g.contacts {
 		if c.addr == a && (last == nil || c.spokeAt > last.spokeAt) {
 			last = c
 		}
 	}
-	return last != nil && last.isNoted
+	return last
 }
 
 // hasVoters reports whether a roster has voters, its own or borrowed ones.
@@ -96,7 +101,7 @@ func (g *Gate) isNamed(c *contact) bool { return c.roster.NamesYou || g.namesDae
 // admits reports whether c, whose roster is known, may be in a ring with this daemon.
 func (g *Gate) admits(now time.Duration, c *contact) bool {
 	switch {
-	case g.isNeighbor(c):
+	case c.roster.IsLong != c.isLong, g.isNeighbor(c), g.isApart(c), g.isEmptyNamesake(c):
 		return false
 	case !hasVoters(&c.roster), g.isNamed(c):
 		return true
@@ -109,7 +114,7 @@ func (g *Gate) admits(now time.Duration, c *contact) bool {
 // updateRoster computes my roster, and reports whether it has changed. After a change, Advance judges all
 // contacts again.
 func (g *Gate) updateRoster(now time.Duration) bool {
-	next := packet.Roster{Name: g.cfg.Me.Name, Family: g.family}
+	next := packet.Roster{Name: g.cfg.Me.Name, Family: g.family, Host: g.cfg.Host, Book: g.book()}
 	if g.family != 0 { // the file of the voters outlasts data that an operator has deleted
 		next.Stored = g.knownVoters.Past
 	}
@@ -122,9 +127,11 @@ func (g *Gate) updateRoster(now time.Duration) bool {
 		g.chooseSponsor(now)
 		g.borrowVoters(&next)
 	}
+	next.Ancestry = g.ancestry(now)
 	was := &g.roster
 	hasSameVoters := slices.Equal(next.Configured, was.Configured) && slices.Equal(next.Stored, was.Stored)
-	if hasSameVoters && next.Family == was.Family && next.IsBorrowed == was.IsBorrowed && was.Version != 0 {
+	hasSameData := next.Family == was.Family && next.Ancestry == was.Ancestry && next.IsBorrowed == was.IsBorrowed
+	if hasSameVoters && hasSameData && slices.Equal(next.Book, was.Book) && was.Version != 0 {
 		return false
 	}
 	next.Version = was.Version
@@ -149,7 +156,12 @@ func (g *Gate) Tick(now time.Duration) {
 	g.forgetContacts(func(c *contact) bool {
 		return now-c.spokeAt > peers.DeadMemory*g.cfg.TokenTimeout && g.table.Lookup(c.id.Inc) == nil
 	})
-	if !hasOwnVoters(&g.roster) {
+	g.borrow(now)
+}
+
+// borrow updates my roster, if that depends on the contacts.
+func (g *Gate) borrow(now time.Duration) {
+	if !g.hasOrigin() {
 		g.updateRoster(now)
 	}
 }
@@ -179,9 +191,7 @@ func (g *Gate) Advance(now time.Duration, host Host) {
 
 // judgeContact admits or refuses c, whose roster has just come.
 func (g *Gate) judgeContact(now time.Duration, c *contact, host Host) {
-	if !hasOwnVoters(&g.roster) {
-		g.updateRoster(now)
-	}
+	g.borrow(now)
 	g.Advance(now, host)
 	if g.admits(now, c) {
 		g.admit(now, c, host)
@@ -191,17 +201,40 @@ func (g *Gate) judgeContact(now time.Duration, c *contact, host Host) {
 		g.refuse(now, c, host)
 	}
 	// Log a refusal only if it lasts, because the next roster may end it.
-	if !c.isNoted && now-c.refusedAt >= g.cfg.ProbeInterval {
+	// The namesake of a member learns of that from its claim.
+	if !c.isNoted && !g.isEmptyNamesake(c) && now-c.refusedAt >= g.cfg.ProbeInterval {
 		c.isNoted = true
-		host.Report(c.id, c.addr, !hasVoters(&g.roster))
+		host.Report(c.id, c.addr, g.whyRefused(c))
 	}
 	g.table.ReleaseAddr(now, c.addr, c.id.Inc)
+}
+
+// A Refusal says why the gate keeps a daemon out.
+type Refusal uint8
+
+// The refusals.
+const (
+	OtherVoters Refusal = iota // it has other voters, or other data and the name of a member
+	Uninvited                  // this daemon has no voters, and waits for its peers
+	OtherData                  // JOIN-1
+)
+
+func (g *Gate) whyRefused(c *contact) Refusal {
+	switch {
+	case g.isApart(c):
+		return OtherData
+	case !hasVoters(&g.roster):
+		return Uninvited
+	}
+	return OtherVoters
 }
 
 // admit accepts the packets of c, and handles its held Join or probe.
 func (g *Gate) admit(now time.Duration, c *contact, host Host) {
 	c.isAdmitted = true
 	c.isNoted = false
+	g.borrow(now)
+	g.maybeMarkFound(now, c, host)
 	if r := g.table.Lookup(c.id.Inc); r != nil {
 		host.Admit(r)
 	}

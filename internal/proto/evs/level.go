@@ -6,7 +6,7 @@ package evs
 // configuration uses the lowest one of its members. A released level never changes.
 const (
 	// CurrentLevel is the level of this release.
-	CurrentLevel = 4
+	CurrentLevel = 5
 	// LowestLevel is the level of the previous release. A daemon shares no ring with one below it.
 	LowestLevel = 4
 )

@@ -15,7 +15,7 @@ import (
 
 // An address outside the ring is silent if no recent row has it. The kernel holds datagrams for an unused address while
 // it waits for ARP, and they fill the socket's buffer. So all silent addresses share a small budget. They get only a
-// short probe, or the request for a voter (admit/known.go), and after all other packets. A daemon that starts there
+// short probe, or a call (admit/calls.go), and after all other packets. A daemon that starts there
 // sends its own packets, which end the silence at once.
 
 const (
@@ -65,13 +65,19 @@ func (tx *sender) probeSilent(now time.Duration, silent []netip.AddrPort, fx *Ef
 			all = append(all, v.Addr)
 		}
 	}
-	due := tx.takeTurns(now, all)
+	due := tx.takeTurns(now, all, sought)
 	for _, v := range sought {
 		if slices.Contains(due, v.Addr) {
-			tx.sendRoster(v.Addr, tx.gate.RequestFor(v), fx)
+			tx.sendRoster(v.Addr, tx.gate.CallTo(v), fx)
 		}
 	}
 	due = slices.DeleteFunc(due, func(a netip.AddrPort) bool { return !slices.Contains(silent, a) })
+	for _, a := range due {
+		if !tx.gate.MayGreet(now, a) || tx.gate.AwaitsDataAt(now, a) {
+			tx.sendRoster(a, tx.gate.CallTo(VoterAddr{Addr: a}), fx)
+		}
+	}
+	due = slices.DeleteFunc(due, func(a netip.AddrPort) bool { return !tx.gate.MayGreet(now, a) })
 	if len(due) == 0 {
 		return
 	}
@@ -96,7 +102,7 @@ func (tx *sender) silentProbe(now time.Duration, isForAll bool) []byte {
 
 // takeTurns returns the addresses that the budget allows now, those with the longest wait first. Configured addresses
 // and those of voters get every second turn, and their first packet at once.
-func (tx *sender) takeTurns(now time.Duration, silent []netip.AddrPort) (due []netip.AddrPort) {
+func (tx *sender) takeTurns(now time.Duration, silent []netip.AddrPort, sought []VoterAddr) (due []netip.AddrPort) {
 	b := &tx.silence
 	if len(silent) == 0 {
 		return nil
@@ -106,7 +112,7 @@ func (tx *sender) takeTurns(now time.Duration, silent []netip.AddrPort) (due []n
 	for _, a := range tx.cfg.Peers {
 		isImportant[a] = true
 	}
-	for _, v := range tx.gate.KnownVoters().Addrs {
+	for _, v := range slices.Concat(tx.gate.KnownVoters().Addrs, sought) {
 		isImportant[v.Addr] = true
 	}
 	slices.SortStableFunc(silent, func(x, y netip.AddrPort) int { return cmp.Compare(b.triedAt[x], b.triedAt[y]) })
@@ -138,4 +144,15 @@ func (tx *sender) takeTurns(now time.Duration, silent []netip.AddrPort) (due []n
 		b.triedAt[a] = now
 	}
 	return due
+}
+
+// searchGap is the longest time from a call of Search to the packets.
+const searchGap = 500 * time.Millisecond
+
+// Search sends the probes and calls soon. The owner repeats that while it lacks a voter, so that an empty daemon can
+// rely on the period of the search, however long the timers are (JOIN-8).
+func (m *Machine) Search(now time.Duration, fx *Effects) {
+	if m.state == StateOperational {
+		m.sendSoon(now, searchGap, fx)
+	}
 }

@@ -4,6 +4,7 @@ package membership
 
 import (
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/admit"
@@ -17,6 +18,9 @@ import (
 func (m *Machine) HandleRoster(now time.Duration, from netip.AddrPort, sender evs.Incarnation, length int,
 	p *packet.Roster, fx *Effects,
 ) {
+	if p.To == m.cfg.Me.Inc && slices.Contains(m.cfg.Peers, p.Called) {
+		m.ObserveAlias(p.Called, from)
+	}
 	m.gate.HandleRoster(now, unmap(from), sender, length, p, m.hostFor(fx))
 }
 
@@ -56,11 +60,8 @@ func (h *gateHost) Release(now time.Duration, from netip.AddrPort, probe bool, j
 	h.m.handleJoin(now, from, probe, j, h.fx)
 }
 
-func (h *gateHost) Report(id evs.ProcID, addr netip.AddrPort, isUninvited bool) {
-	kind := NoteStranger
-	if isUninvited {
-		kind = NoteUninvited
-	}
+func (h *gateHost) Report(id evs.ProcID, addr netip.AddrPort, why admit.Refusal) {
+	kind := [...]NoteKind{admit.OtherVoters: NoteStranger, admit.Uninvited: NoteUninvited, admit.OtherData: NoteOtherData}[why]
 	h.fx.Notes = append(h.fx.Notes, Note{Kind: kind, Peer: id, Addr: addr})
 }
 

@@ -321,6 +321,8 @@ const (
 	// NoteUninvited: Peer, at Addr, is ignored because this daemon has no voters, and waits for the cluster of its
 	// configured peers (admit/sponsor.go).
 	NoteUninvited
+	// NoteOtherData: Peer, at Addr, is ignored because its data has another origin (admit/named.go).
+	NoteOtherData
 	// NoteLate: Peer stays out because its RoundTrip is late (detect/late.go). Without Peer, this daemon does.
 	NoteLate
 	// NoteLateEnds: this daemon was late, and is a member of the majority again.

@@ -133,7 +133,7 @@ func (m *Machine) HandleInstalled(now time.Duration, conf *evs.Configuration, fx
 	m.table.Ring, m.table.Members = conf.ID.New, members
 	m.table.Since = now
 	m.detector.ObserveInstall(now, gone, m.gatheredAt, now-m.attempt.recoversFrom)
-	m.gate.RememberAddrs()
+	m.gate.RememberMembers(now)
 	for _, s := range m.table.Order {
 		r := m.table.Rows[s]
 		if s == 0 {

@@ -21,7 +21,7 @@ import (
 func (m *Machine) Reconfigure(now time.Duration, cfg Config, fx *Effects) {
 	cfg.Me, cfg.StoredRingSeq, cfg.Stable, cfg.StoreAhead = m.cfg.Me, m.cfg.StoredRingSeq, m.cfg.Stable, m.cfg.StoreAhead
 	cfg.Placed = m.cfg.Placed
-	cfg.Dials = m.cfg.Dials
+	cfg.Dials, cfg.Host = m.cfg.Dials, m.cfg.Host
 	cfg.Level = m.cfg.Level // a Commit token on its way may already contain the offer
 	if err := cfg.Validate(); err != nil {
 		panic(err)

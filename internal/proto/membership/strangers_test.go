@@ -61,7 +61,7 @@ func newSite(t *testing.T, seed uint64, settings []setting) *site {
 	s := &site{newCluster(t, seed, len(settings)), slices.Clone(settings)}
 	s.tweak = func(i int, cfg *Config) {
 		my := &s.settings[i]
-		cfg.Peers = nil
+		cfg.Peers, cfg.PeerDigest = nil, uint64(len(my.peers))
 		for _, d := range my.peers {
 			cfg.Peers = append(cfg.Peers, virtual.Address(int(d-'0')))
 		}

@@ -7,25 +7,37 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
 )
 
 // A daemon with Config.Join never bootstraps by itself. While it is empty, it takes data only from a ring with one of
 // its configured peers. This file tells the replica about these peers, and the operator about replicas that abstain.
 
-// joinWatch has the texts of the last notes about replicas that wait or abstain.
-type joinWatch struct{ waiting, aside string }
+// SearchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one. It
+// is several times the period with which a cluster looks up the names of its absent voters.
+const SearchTime = 5 * time.Second
+
+// joinWatch has the state of a daemon that joins.
+type joinWatch struct {
+	waiting, aside string // the last notes about replicas that wait or abstain
+
+	isSought bool          // a cluster has this daemon as a voter
+	mayBegin time.Duration // since when the conditions of JOIN-7 hold; zero: they do not
+}
 
 // peersIn finds the configured peers in a configuration, by their addresses or their names.
 func (m *Machine) peersIn(conf *evs.Configuration) replica.Peers {
 	addrs, names := m.otherPeers()
+	gate := m.order.Gate()
 	peers := replica.Peers{None: len(addrs)+len(names)+len(m.cfg.Unresolved) == 0}
 	peers.HasAbsent = len(m.absentPeers(conf.Members)) > 0
 	for _, p := range conf.Members {
-		if slices.Contains(names, p.Name) || slices.Contains(addrs, m.order.Membership().AddrOf(p)) {
+		if slices.Contains(names, p.Name) || gate.IsPeer(m.order.Membership().AddrOf(p)) {
 			peers.Members = append(peers.Members, p.Name)
 		}
 	}
@@ -39,12 +51,51 @@ func (m *Machine) otherPeers() (addrs []netip.AddrPort, names []string) {
 }
 
 // watchPeers lets a replica take the data when a peer has it, or a late DNS answer shows that a member is a peer.
-func (m *Machine) watchPeers() {
+func (m *Machine) watchPeers(now time.Duration) {
 	if m.awaitsFirstData() && m.conf != nil {
+		m.offerFirstVoters(now, m.conf)
 		m.replica.SetPeers(m.peersIn(m.conf), &m.rfx)
 		m.sendReplica()
 		m.data.changed = true
 	}
+}
+
+// offerFirstVoters lets the data begin with Config.FirstVoters, when JOIN-7 has held for the search time.
+func (m *Machine) offerFirstVoters(now time.Duration, conf *evs.Configuration) {
+	w := &m.data.join
+	w.isSought = m.cfg.Join && m.order.Gate().IsSought(now, SearchTime)
+	if !slices.Contains(m.cfg.FirstVoters, m.cfg.Me.Name) {
+		return
+	}
+	w.mayBegin = cmp.Or(w.mayBegin, max(now, 1))
+	if w.isSought || len(m.absentPeers(conf.Members))+len(m.absentFirstVoters(conf)) > 0 {
+		w.mayBegin = 0
+	}
+	var offer []string
+	if w.mayBegin != 0 && now-w.mayBegin >= SearchTime {
+		offer = m.cfg.FirstVoters
+	}
+	m.replica.OfferVoters(offer, &m.rfx)
+}
+
+// absentFirstVoters returns the other first voters that are not members at the address of a peer.
+func (m *Machine) absentFirstVoters(conf *evs.Configuration) []string {
+	return slices.DeleteFunc(slices.Clone(m.cfg.FirstVoters), func(name string) bool {
+		return name == m.cfg.Me.Name || slices.ContainsFunc(conf.Members, func(p evs.ProcID) bool {
+			at := m.order.Membership().AddrOf(p)
+			isBehindProxy := packet.HostKeys.Contains(at.Addr()) && m.order.Gate().IsPeer(at)
+			return p.Name == name && (isBehindProxy || slices.Contains(m.cfg.Peers, at))
+		})
+	})
+}
+
+// HasMetPeers reports whether this daemon has peers, and a member at the very address of each. A daemon with a host name
+// has not, because a cluster can seek that name (JOIN-8).
+func (m *Machine) HasMetPeers() bool {
+	addrs, names := m.otherPeers()
+	isBalanced := func(a netip.AddrPort) bool { return m.order.Gate().SourceOf(a) != a }
+	return m.cfg.Membership.Host == "" && len(addrs)+len(names) > 0 && len(m.SilentPeers()) == 0 &&
+		len(m.conf.Members) > 1 && !slices.ContainsFunc(addrs, isBalanced)
 }
 
 // SetUnresolved replaces Config.Unresolved, after a new look-up of the names.
@@ -69,7 +120,7 @@ func (m *Machine) absentPeers(members []evs.ProcID) []string {
 	hosts := slices.Clone(m.cfg.Unresolved)
 	for _, p := range members {
 		at := m.order.Membership().AddrOf(p)
-		addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == at })
+		addrs = slices.DeleteFunc(addrs, func(a netip.AddrPort) bool { return a == at || m.order.Gate().SourceOf(a) == at })
 		names = slices.DeleteFunc(names, func(name string) bool { return name == p.Name })
 		hosts = slices.DeleteFunc(hosts, func(host string) bool { return m.cfg.DaemonAt[host] == p.Name })
 	}
@@ -97,9 +148,20 @@ func (m *Machine) joinText() advice.Text {
 		return advice.Textf("this daemon does not take the data of the connected daemons, because none of its peers "+
 			"has that data (silent peers: %s); if it is the right cluster, add one of its members to the peers",
 			cmp.Or(silent, "none"))
-	case silent != "":
-		return advice.Textf("this daemon joins a cluster, and waits for its peers %s; start them, or %s. %s",
-			silent, advice.CheckNetwork, bootstrap)
+	case m.data.join.isSought:
+		return advice.Textf("a cluster has this daemon as a voter, but none of its peers has that data (silent peers: "+
+			"%s); if it is the right cluster, add one of its members to the peers", cmp.Or(silent, "none"))
+	case len(m.cfg.FirstVoters) > 0:
+		bootstrap = advice.Textf("If the cluster is new, its data begins %v after all peers and the first voters %s "+
+			"have answered", SearchTime, strings.Join(m.cfg.FirstVoters, ", "))
+	}
+	if silent != "" {
+		return advice.Textf("this daemon joins a cluster, and waits for its peers %s; start them, give them the same "+
+			"cluster name and key, or %s. %s", silent, advice.CheckNetwork, bootstrap)
+	}
+	if absent := m.absentFirstVoters(m.conf); len(absent) > 0 {
+		return advice.Textf("this daemon joins a cluster, and no connected daemon has data. %s. No address of the "+
+			"peers is that of %s", bootstrap, strings.Join(absent, ", "))
 	}
 	return advice.Textf("this daemon joins a cluster, and no connected daemon has data. %s", bootstrap)
 }

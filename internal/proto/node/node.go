@@ -171,6 +171,7 @@ func New(cfg Config, rnd *rand.Rand, now time.Duration) (*Machine, error) {
 
 // Start brings the daemon up.
 func (m *Machine) Start(now time.Duration, fx *Effects) {
+	m.tellData(now) // it decides where the first packets may go
 	m.order.Start(now, &m.ofx)
 	m.finish(now, fx)
 }

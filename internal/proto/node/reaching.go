@@ -60,3 +60,15 @@ func (m *Machine) ObserveNoPeer(at netip.AddrPort) { m.order.Membership().Observ
 func (m *Machine) ObserveAlias(dialed, announced netip.AddrPort) {
 	m.order.Membership().ObserveAlias(dialed, announced)
 }
+
+// SetResolved takes the addresses of an absent voter's host name. The next probe applies them.
+func (m *Machine) SetResolved(host string, addrs []netip.AddrPort) {
+	m.order.Gate().SetResolved(host, addrs)
+}
+
+// Search sends the next probe soon: see membership.Machine.Search.
+func (m *Machine) Search(now time.Duration, fx *Effects) {
+	m.begin()
+	m.order.Search(now, &m.ofx)
+	m.finish(now, fx)
+}

@@ -29,8 +29,8 @@ import (
 //     of a user that has left the password file end
 //
 // Other fields keep their value from the start: Me, because the others must see the same daemon; Cluster;
-// Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; Join; EtcdPort;
-// ListedOnly, LeaveTime, Slack and Trace. SetListeners changes the listeners.
+// Ring.PacketBytes, the size of the buffers; Stable and StoredRingSeq; the other Data fields; Join; FirstVoters;
+// EtcdPort; ListedOnly, LeaveTime, Slack and Trace. SetListeners changes the listeners.
 //
 // Reconfigure works in every state, also during a membership change, and causes no such change itself (P-31). It
 // reports all errors in next, and then changes nothing.
@@ -41,7 +41,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.DataID, next.DataDurable, next.DataDurableState = was.DataID, was.DataDurable, was.DataDurableState
 	next.Disk = was.Disk
 	next.RingJump, next.IsCopy = was.RingJump, was.IsCopy
-	next.Join = was.Join
+	next.Join, next.FirstVoters = was.Join, was.FirstVoters
 	next.Slack = was.Slack
 	next.ListedOnly = was.ListedOnly
 	if len(next.DataVoters) == 0 || was.Join {

@@ -13,8 +13,9 @@ import (
 
 // dataIdentity has the family and the voters that tellData last passed to the membership.
 type dataIdentity struct {
-	family update.Epoch
-	voters []replica.Voter
+	family             update.Epoch
+	voters             []replica.Voter
+	isSettled, commits bool
 }
 
 // configuredVoters returns the first voters, and then the other listed ones.
@@ -26,12 +27,15 @@ func (c *Config) configuredVoters() []string {
 // tellData tells the membership which data this daemon has, so that daemons of other clusters stay apart.
 func (m *Machine) tellData(now time.Duration) {
 	family, voters := m.replica.Family(), m.replica.VoterList().Voters
-	if family == m.toldData.family && (family == 0 || slices.Equal(voters, m.toldData.voters)) {
+	told, commits := &m.toldData, m.replica.State() == replica.StateStarted
+	isSettled := (family == told.family && told.isSettled) || m.replica.IsSettled()
+	isSame := slices.Equal(voters, told.voters) && isSettled == told.isSettled && commits == told.commits
+	if family == told.family && (family == 0 || isSame) {
 		return
 	}
-	m.toldData = dataIdentity{family, slices.Clone(voters)}
+	*told = dataIdentity{family, slices.Clone(voters), isSettled, commits}
 	m.order.Gate().SetData(now, admit.Data{
-		Family: uint64(family), IsRecovered: family.IsRecovered(),
+		Family: uint64(family), IsRecovered: family.IsRecovered(), IsSettled: isSettled, Commits: commits,
 		Voters: m.replica.VoterList().Names(), Past: m.replica.LoggedVoters(),
 	})
 }

@@ -177,6 +177,12 @@ func (m *Machine) note(now time.Duration, n *membership.Note, fx *Effects) {
 		out.Level = evs.Warn
 		add("peer", n.Peer.Name)
 		add("address", n.Addr.String())
+	case membership.NoteOtherData:
+		out.Text = "ignoring a daemon with other data: it belongs to another installation, or has bootstrapped again. " +
+			"If it belongs here, export its data, and start it with an empty state directory"
+		out.Level = evs.Warn
+		add("peer", n.Peer.Name)
+		add("address", n.Addr.String())
 	case membership.NoteSameName:
 		out.Text, out.Level = "excluding another daemon that uses this daemon's name; stop it, or give it a different name", evs.Error
 		twoOfName(n.Peer.Name, n.Addr, n.Other)

@@ -5,6 +5,7 @@ package packet
 import (
 	"bytes"
 	"errors"
+	"net/netip"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,6 +15,11 @@ import (
 var rosters = []Roster{
 	{Asks: true, To: 7, Name: "a"},
 	{Asks: true, Family: 2, Name: "a", Seeks: "b"},
+	{Asks: true, Name: "a", IsLong: true, Called: netip.MustParseAddrPort("192.0.2.1:4803")},
+	{
+		Version: 1, To: 7, Family: 3, Name: "a", Stored: []NameHash{1}, IsLong: true, Ancestry: Ancestry{2, 3},
+		Host: "a.example:4803", SeeksHost: "b:1", Book: []HostName{{"b", "b:1"}, {"c", "c:1"}},
+	},
 	{IsBorrowed: true, NamesYou: true, Version: 1, To: 7, Name: "a", Configured: []NameHash{1, 2}},
 	{
 		KnowsYou: true, Version: 3, Acked: 2, To: 7, Family: 2, Name: strings.Repeat("n", MaxName),
@@ -41,6 +47,9 @@ func TestRosterRefusals(t *testing.T) {
 		"no receiver":              {Name: "a"},
 		"two receivers":            {To: 7, Name: "a", Seeks: "b"},
 		"voters without a version": {To: 7, Name: "a", Stored: []NameHash{1}},
+		"a line break in a host":   {To: 7, Name: "a", IsLong: true, Host: "a\n:1"},
+		"an entry without a host":  {To: 7, Name: "a", IsLong: true, Book: []HostName{{Name: "b"}}},
+		"too many entries":         {To: 7, Name: "a", IsLong: true, Book: slices.Repeat([]HostName{{"b", "b:1"}}, MaxBook+1)},
 		"too many voters":          {Version: 1, To: 7, Name: "a", Stored: make([]NameHash, MaxRosterVoters+1)},
 	} {
 		if _, err := ParseRoster(AppendRoster(nil, &p)); !errors.Is(err, ErrBody) {

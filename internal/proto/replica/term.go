@@ -81,7 +81,7 @@ func (l holders) has(v Voter) bool {
 func (m *Machine) ownReport() *choice.Report {
 	return &choice.Report{
 		ID: m.id(), Configured: m.daemonCount(), HasLog: m.votes, Epoch: m.epoch, LastTerm: m.lastTerm,
-		Length: m.log.length, List: m.voters(), Health: m.reportedHealth(), Blank: m.health == Sound && m.isBlank(),
+		Length: m.log.length, List: m.reportedVoters(), Health: m.reportedHealth(), Blank: m.health == Sound && m.isBlank(),
 		Committed: m.committed, Lineage: m.lineage, Previous: m.reportedPrevious(), LastChange: m.lastChange(),
 	}
 }

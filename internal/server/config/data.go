@@ -16,8 +16,11 @@ import (
 type Data struct {
 	// Voters are the names of the daemons that vote when the data begins. Nil: see Config.DataVoters.
 	Voters []string
-	// Join says that the data exists elsewhere. The daemon has no initial voters, and never bootstraps by itself.
+	// Join says that the data exists elsewhere. The daemon has no initial voters, and bootstraps only with FirstVoters.
 	Join bool
+	// FirstVoters, with Join, are the names of the daemons that create the data together if no cluster exists.
+	FirstVoters []string
+	hasAddress  bool // the setting Join has added a peer
 	// Durability is DataDisk or DataMemory. Empty means DataDisk, but the daemon also starts without a state directory.
 	// As a voter, it then refuses updates.
 	Durability string

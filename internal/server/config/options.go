@@ -77,8 +77,12 @@ func (v *FlagValue) Type() string { return v.kind }
 
 // Set keeps the text. Assemble checks it, and reports all mistakes at once.
 func (v *FlagValue) Set(s string) error {
-	if v.kind == "BOOL" && strings.HasPrefix(s, "-") { // the flag has taken the next flag as its value
+	switch { // the flag may have taken the next flag as its value
+	case !strings.HasPrefix(s, "-"):
+	case v.kind == "BOOL":
 		return errors.New("write true or false after the flag")
+	case v.kind == "HOST[:PORT]":
+		return errors.New("write an address after the flag")
 	}
 	v.isSet = true
 	if !v.list {
@@ -120,7 +124,7 @@ func Assemble(file *Config, v *Values, getenv func(string) (string, bool),
 type Field struct {
 	Name  string // for messages
 	Flag  string // of the setting
-	Value any    // fmt.Sprint gives the text of the flag; the zero value counts as not given
+	Value any    // fmt.Sprint gives the text of the flag, unless it is a list of words; the zero value counts as not given
 }
 
 // Embed is Assemble for a program that embeds the daemon. fields take the place of flags. base has the values that need
@@ -136,7 +140,11 @@ func Embed(base Config, fields []Field, hostName func() (string, error)) (Config
 		if i < 0 || reflect.ValueOf(fields[i].Value).IsZero() {
 			return nil, Origin{}
 		}
-		return []string{fmt.Sprint(fields[i].Value)}, Origin{FromFlag, fields[i].Name}
+		words, isList := fields[i].Value.([]string)
+		if !isList {
+			words = []string{fmt.Sprint(fields[i].Value)}
+		}
+		return words, Origin{FromFlag, fields[i].Name}
 	}, hostName)
 }
 
@@ -205,7 +213,7 @@ func assemble(c Config, lookup func(s *Setting, list bool) ([]string, Origin),
 	if c.Embedded && c.Access != nil && c.Access.Rules != nil { // LoadAccess checks the rules of other daemons
 		problems = append(problems, c.ruleProblems(c.Access.Rules)...)
 	}
-	for _, p := range slices.Concat(c.etcdProblems(), c.peeringProblems()) { // only here, because flags may complete the file
+	for _, p := range slices.Concat(c.etcdProblems(), c.peeringProblems(), c.joinProblems()) { // only here, because flags may complete the file
 		p.File = c.lastOrigin(p.keys)
 		problems = append(problems, p.Problem)
 	}

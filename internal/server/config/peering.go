@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"evensong/internal/proto/packet"
 	"evensong/internal/server/streams"
 )
 
@@ -27,6 +28,8 @@ type Peering struct {
 	Transport string
 	// Advertise is where the other daemons dial this one. Invalid: its address in the file, or else the bound one.
 	Advertise netip.AddrPort
+	// Host is the HOST:PORT at which the other daemons find this one, if Advertise has a host name.
+	Host string
 	// CAFile, CertFile and KeyFile have the PEM for mutual TLS. Name is the alternative name that the certificates of
 	// all daemons have. Empty: no mutual TLS.
 	CAFile, CertFile, KeyFile, Name string
@@ -49,22 +52,27 @@ func (p *Peering) Mode() string {
 func (p *Peering) HasTLS() bool { return p.CAFile != "" || p.Certificate != nil }
 
 // advertised is the field of Advertise.
-func advertised(p *netip.AddrPort) field {
+func advertised(p *Peering) field {
 	return field{
-		example: `"10.0.0.1:4803"`,
+		example: `"db1.example:4803"`,
 		set: func(g *given) {
 			e, err := parseEndpoint(g.words[0])
+			port := cmp.Or(e.port, DefaultPort)
+			host := fmt.Sprintf("%s:%d", strings.ToLower(e.host), port)
 			switch {
 			case err != nil:
 				g.refuse("", "%v", err)
-			case !e.addr.IsValid() || e.addr.IsUnspecified() || e.addr.IsMulticast():
-				g.refuse("use the address that the other daemons dial, not a host name",
-					"%q is not the IP address of one machine", g.words[0])
+			case e.addr.IsUnspecified() || e.addr.IsMulticast():
+				g.refuse("use the address that the other daemons dial", "%q is not the address of one machine", g.words[0])
+			case e.addr.IsValid():
+				p.Advertise, p.Host = netip.AddrPortFrom(e.addr.Unmap(), port), ""
+			case !packet.IsHostName(host):
+				g.refuse("", "the host name with its port has more than %d bytes", packet.MaxName)
 			default:
-				*p = netip.AddrPortFrom(e.addr.Unmap(), cmp.Or(e.port, DefaultPort))
+				p.Advertise, p.Host = netip.AddrPort{}, host
 			}
 		},
-		show: func(bool) string { return orEmpty(*p) },
+		show: func(bool) string { return cmp.Or(p.Host, orEmpty(p.Advertise)) },
 	}
 }
 
@@ -84,7 +92,7 @@ func (c *Config) SharedAdvertise() (warning Problem, isShared bool) {
 		Text: "Advertise makes all daemons that read this file announce one address, so they cannot form a cluster",
 		Hint: "remove the line, and give each daemon its own --advertise or EVENSONG_ADVERTISE",
 	}
-	return warning, c.origins["Advertise"].Kind == FromFile && c.Peering.Advertise.IsValid() && len(c.Daemons) > 1
+	return warning, c.origins["Advertise"].Kind == FromFile && len(c.Daemons) > 1
 }
 
 // peeringProblems are relations between the values of Peering.
@@ -106,10 +114,10 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 	if len(present) > 0 && len(missing) > 0 {
 		add(present, "add "+strings.Join(missing, ", "), "mutual TLS needs PeerCA, PeerCertificate, PeerKey and PeerName")
 	}
+	if warning, isShared := c.SharedAdvertise(); isShared && (p.Mode() != TransportUDP || p.Host != "") {
+		out = append(out, keyedProblem{warning, []string{"Advertise"}})
+	}
 	if p.Mode() != TransportUDP {
-		if warning, isShared := c.SharedAdvertise(); isShared {
-			out = append(out, keyedProblem{warning, []string{"Advertise"}})
-		}
 		return out
 	}
 	const hint = "set Transport to tcp, or to both while a running cluster switches"
@@ -120,7 +128,7 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 		add([]string{"Transport"}, hint, "the ring cannot use Streams on UDP")
 	}
 	if p.Advertise.IsValid() {
-		add([]string{"Advertise", "Transport"}, hint, "Advertise has no effect on UDP")
+		add([]string{"Advertise", "Transport"}, "use a host name, or "+hint, "an IP address in Advertise has no effect on UDP")
 	}
 	return out
 }

@@ -109,9 +109,10 @@ var settings = []Setting{
 	{"Addresses", "Transport", "transport", "WORD", "udp", OnRestart,
 		"How daemons reach each other: udp or tcp. Set both while a running cluster switches.",
 		func(c *Config) field { return word(&c.Peering.Transport, TransportUDP, TransportTCP, TransportBoth) }},
-	{"Addresses", "Advertise", "advertise", "ADDRESS[:PORT]", "the daemon's address in the file, else that of --bind",
-		OnRestart, "Address at which the other daemons dial this one over TCP. Set it behind a proxy or NAT.",
-		func(c *Config) field { return advertised(&c.Peering.Advertise) }},
+	{"Addresses", "Advertise", "advertise", "HOST[:PORT]", "the daemon's address in the file, else that of --bind",
+		OnRestart, "Host name at which the other daemons find this one. They remember it, so its IP address may change. " +
+			"On TCP, an IP address also works, such as that of a proxy.",
+		func(c *Config) field { return advertised(&c.Peering) }},
 	{"Addresses", "", "listen", "HOST:PORT", "interfaces in the file, else all addresses. Without a file and peers, only this machine can connect", OnRestart,
 		"TCP addresses for clients. Port 0 takes any free port. Set 127.0.0.1:4803 to admit only this machine.",
 		func(c *Config) field { return list("", c.setListen, func() []string { return c.Local.Listen }) }},
@@ -206,10 +207,16 @@ var settings = []Setting{
 		func(c *Config) field {
 			return list("{ a b c }", c.setDataVoters, func() []string { return c.Data.Voters })
 		}},
-	{"Replicated data", "Join", "join", "BOOL", "false", OnRestart,
-		"Take the data from a peer, and never bootstrap automatically. The daemon needs no DataVoters. " +
-			"To create a new cluster: evensong data bootstrap.",
-		func(c *Config) field { return boolean(&c.Data.Join) }},
+	{"Replicated data", "Join", "join", "HOST[:PORT]", "false", OnRestart,
+		"Take the data from the cluster at this address, or with true from a peer. A file takes only true or false. " +
+			"The daemon needs no DataVoters. To create a new cluster: FirstVoters, or evensong data bootstrap.",
+		func(c *Config) field { return joined(c) }},
+	{"Replicated data", "FirstVoters", "first-voters", "NAME", "none", OnRestart,
+		"With Join: 1 to 7 daemons that create the data together if no cluster exists. The join address must " +
+			"resolve to all members. The list needs no change when the voters change.",
+		func(c *Config) field {
+			return list("{ a b c }", c.setFirstVoters, func() []string { return c.Data.FirstVoters })
+		}},
 	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk", OnRestart,
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure, and a voter without --state-dir refuses updates. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},

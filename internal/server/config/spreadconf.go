@@ -126,14 +126,17 @@ func (c *Config) WithoutFile() (p Problem, ok bool) {
 		return p, false
 	}
 	p = Problem{Severity: Warning, Text: "no configuration file found; the daemon runs alone", Hint: "choose a file with -c, or create one of " + strings.Join(SearchPath, ", ")}
-	if c.HasPeers() {
+	switch {
+	case c.Data.Join:
+		p = Problem{Severity: Notice, Text: "no configuration file found; the daemon joins a cluster"}
+	case c.HasPeers():
 		p = Problem{Severity: Notice, Text: "no configuration file found; using the daemons of --peer"}
 	}
 	return p, true
 }
 
 // HasPeers reports whether flags or the environment have addresses of other daemons.
-func (c *Config) HasPeers() bool { return c.Origin("peer").Kind > FromFile }
+func (c *Config) HasPeers() bool { return c.Origin("peer").Kind > FromFile || c.Data.hasAddress }
 
 // Parse reads a file in the format of spread.conf. It does not look up names: see Resolve.
 //

@@ -22,7 +22,7 @@ import (
 
 const (
 	// searchTime is how long a daemon may need to find the other running daemons.
-	searchTime = 5 * time.Second
+	searchTime = node.SearchTime
 	// awaitPause is the time between two attempts.
 	awaitPause = 20 * time.Millisecond
 )

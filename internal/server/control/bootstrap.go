@@ -34,7 +34,7 @@ func (c *Control) Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, err
 			return err
 		}
 		silent := m.SilentPeers()
-		hasHeardAll := len(silent) == 0 && (len(m.Configuration().Members) > 1 || isUnknown)
+		hasHeardAll := m.HasMetPeers() || (len(silent) == 0 && isUnknown)
 		if !hasHeardAll && now < searchTime {
 			return errSearching
 		}

@@ -60,6 +60,7 @@ func (h *Host) bindPort() error {
 	c.publishSessionLimit()
 	c.port.Store(streams.NewPort(streams.Config{
 		Dial: dial, DialShort: dialShort, Addr: cmp.Or(cfg.Advertise, own), Trust: cfg.Trust, MaxGuests: guestLimit(),
+		Host: cfg.Host, DialsNames: cfg.DialsNames,
 		FreeSessions: func() int { return int(c.maxSessions.Load() - c.stats.Sessions.Load()) },
 		AdmitClient: func(nc net.Conn) {
 			if !c.mail.post(func() { c.admitShared(nc) }) {

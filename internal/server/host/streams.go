@@ -27,6 +27,9 @@ type StreamConfig struct {
 	Dial     func(ctx context.Context, address string) (net.Conn, error)
 	// Advertise is where the other daemons dial this one. The zero value means the address of the host.
 	Advertise netip.AddrPort
+	// Host and DialsNames are those of streams.Config.
+	Host       string
+	DialsNames bool
 	// Trust is the mutual TLS of the ring's streams. Nil means none.
 	Trust *streams.Trust
 }
@@ -40,6 +43,13 @@ func (h *Host) Streams() []streams.State {
 		return nil
 	}
 	return h.core.ring.States()
+}
+
+// Redial is streams.Transport.Redial. It does nothing on UDP, and must be called in the loop.
+func (h *Host) Redial(to netip.AddrPort) {
+	if h.core.ring != nil {
+		h.core.ring.Redial(to)
+	}
 }
 
 // openStreams opens the port and puts the ring on it, unless that uses only UDP.
@@ -71,7 +81,12 @@ func (h *Host) openStreams(l loop) error {
 // noteStream logs a change of the stream to an address.
 func (c *core) noteStream(to netip.AddrPort, failure *streams.Error) {
 	peer := slog.String("peer", to.String())
+	isKey := packet.HostKeys.Contains(to.Addr())
+	if isKey {
+		peer.Value = slog.StringValue(c.port.Load().HostAt(to))
+	}
 	switch {
+	case isKey && peer.Value.String() == "": // the next roster has the name
 	case failure == nil:
 		c.note(slog.LevelInfo, "connected to a daemon over TCP", peer)
 	case failure.IsLongLost():

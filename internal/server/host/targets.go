@@ -43,6 +43,9 @@ func (c *core) targets() []ping.Target {
 		}
 	}
 	searching := Searching(m)
+	if m.Replica().Joins() { // a member needs its peers only until it has the data
+		searching = m.Replica().Epoch() == 0
+	}
 	for _, t := range c.pings.found {
 		if t.Name != "" || searching {
 			add(t)
@@ -53,9 +56,12 @@ func (c *core) targets() []ping.Target {
 
 // Searching reports whether a daemon is alone, or lacks a voter of the replicated data.
 func Searching(m *node.Machine) bool {
-	if conf := m.Configuration(); conf == nil || len(conf.Members) < 2 {
-		return true
-	}
+	conf := m.Configuration()
+	return conf == nil || len(conf.Members) < 2 || LacksData(m)
+}
+
+// LacksData reports whether a daemon joins and has no data yet, or lacks a voter.
+func LacksData(m *node.Machine) bool {
 	if m.Replica().Joins() && m.Replica().Epoch() == 0 {
 		return true
 	}

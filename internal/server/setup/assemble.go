@@ -206,7 +206,7 @@ func (p *parts) hostConfig(c *config.Config, self int) host.Config {
 		ClientExpiry: p.certificate.ClientExpiry(),
 	}
 	for i, d := range c.Daemons {
-		if i != self && d.Host == "" && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) && !isOwnPeer(c, self, i) {
+		if i != self && c.ExpectsPeers() && d.Host == "" && d.Addr.Addr().IsValid() && !neverMeet(c, self, i) && !isOwnPeer(c, self, i) {
 			h.Daemons = append(h.Daemons, ping.Target{Name: d.Name, Addr: d.Addr})
 		}
 	}
@@ -271,7 +271,7 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 		a.Socket = c.Admin.Socket
 	}
 	for i, d := range c.Daemons {
-		if neverMeet(c, self, i) {
+		if neverMeet(c, self, i) || (i != self && !c.ExpectsPeers()) {
 			continue
 		}
 		m := api.Member{Name: d.Name, Segment: d.Segment + 1, Admin: c.AdminPeer(d.Name)}
@@ -353,7 +353,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 		n.LongNames = append(n.LongNames, short, long[short])
 	}
 	for i, p := range c.Daemons {
-		if p.Name != "" && !neverMeet(c, self, i) {
+		if p.Name != "" && !neverMeet(c, self, i) && (i == self || c.ExpectsPeers()) {
 			n.Daemons = append(n.Daemons, p.Name)
 		}
 	}
@@ -369,8 +369,8 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 	n.ListedVoters = c.ListedVoters()
 	n.Named = c.NamedMembers()
 	n.DaemonAt = found.daemonsAt(n.Named)
-	n.Join = c.Data.Join
-	n.Membership.PeerDigest = peerDigest(c, self)
+	n.Join, n.FirstVoters = c.Data.Join, c.FirstVoters()
+	n.Membership.PeerDigest, n.Membership.Host = peerDigest(c, self), c.Peering.Host
 	n.Reader = c.Reader
 	n.EtcdPort = c.Etcd.Listen != ""
 	if c.Ranked {
@@ -383,7 +383,7 @@ func nodeConfig(c *config.Config, self int, access *config.Access) (node.Config,
 			return []string{"this daemon cannot decode the other daemon's settings: " + err.Error()}
 		}
 		ours := facts
-		if c.Embedded { // one running peer is enough, so the lists of peers may differ
+		if c.Embedded || !c.ExpectsPeers() { // one running peer is enough, so the lists of peers may differ
 			ours.Daemons, theirs.Daemons = nil, nil
 		}
 		return compareFacts(c, c.Daemons[self].Name, ours, theirs.Knowing(known))

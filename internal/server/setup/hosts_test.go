@@ -24,7 +24,7 @@ func TestHostsOfDaemons(t *testing.T) {
 		f := newFinder(&peers, []netip.AddrPort{c.Daemons[0].Addr}, slog.New(slog.DiscardHandler))
 		told := make(chan string, 10)
 		f.setHosts = func(_ context.Context, hosts []netip.Addr) { told <- fmt.Sprint(hosts) }
-		go f.run(t.Context(), func(context.Context, []netip.AddrPort) (bool, error) { return true, nil })
+		go f.run(t.Context(), func(context.Context, []netip.AddrPort) (search, error) { return search{isAlone: true}, nil })
 		if got := <-told; got != "[10.0.0.1 10.0.0.2 10.0.0.3 10.1.0.1 10.1.0.2 fd00::3]" {
 			t.Errorf("at the start: %s", got)
 		}

@@ -27,8 +27,8 @@ import (
 )
 
 const (
-	// The daemon looks up the names of its peers again after findFirst, then after twice the time, and so on up to
-	// findAlone. While other daemons and all voters are connected, it does so every findTogether.
+	// A daemon that lacks a voter or the data looks up the names of its peers every findFirst, on which
+	// node.SearchTime relies. One that is only alone doubles that time up to findAlone. Otherwise it is findTogether.
 	findFirst    = time.Second
 	findAlone    = 10 * time.Second
 	findTogether = time.Minute
@@ -61,6 +61,7 @@ type Peers struct {
 	Names    []PeerName
 	Written  []netip.Addr                 // of all daemons and their interfaces, except those of Names
 	Own      netip.Addr                   // of this daemon in the configuration; may be invalid
+	AreHints bool                         // see config.Config.ExpectsPeers
 	Resolver config.Resolver              // nil: the resolver of the system
 	Here     func() ([]netip.Addr, error) // the addresses of this machine; nil: asks the system
 }
@@ -69,7 +70,7 @@ type Peers struct {
 // one address.
 func peersOf(c *config.Config, self int) (p Peers) {
 	p.Own = c.Daemons[self].Addr.Addr()
-	p.Written = writtenAddrs(c)
+	p.Written, p.AreHints = writtenAddrs(c), !c.ExpectsPeers()
 	for i, d := range c.Daemons {
 		switch {
 		case i == self, neverMeet(c, self, i), d.Addr == c.Peering.Advertise && d.Addr.IsValid():
@@ -133,13 +134,17 @@ func apart(a, b netip.Addr) bool {
 	return a.IsValid() && b.IsValid() && a.IsLoopback() != b.IsLoopback()
 }
 
-// peerDigest identifies the peers of daemon self as its operator has written them, in any order.
+// peerDigest identifies the peers of daemon self as its operator has written them, in any order. Without peers,
+// it is zero.
 func peerDigest(c *config.Config, self int) uint64 {
 	var peers []string
 	for i, d := range c.Daemons {
 		if i != self {
 			peers = append(peers, fmt.Sprint(cmp.Or(d.Host, d.Addr.Addr().String()), " ", d.Addr.Port()))
 		}
+	}
+	if len(peers) == 0 {
+		return 0
 	}
 	slices.Sort(peers)
 	sum := sha256.Sum256([]byte(strings.Join(peers, "\n")))
@@ -148,16 +153,17 @@ func peerDigest(c *config.Config, self int) uint64 {
 
 // peerName is a name with its known addresses.
 type peerName struct {
-	daemon string // empty: unknown
-	host   string
-	port   uint16
-	kind   string           // of addresses, for the resolver: ip, ip4, ip6
-	answer []netip.Addr     // of the last successful look-up
-	found  []netip.AddrPort // sorted
-	first  bool             // the last look-up has found the first addresses
-	sought bool             // it was looked up before the start
-	warned bool
-	warnAt time.Time // time of the next warning, after the first one
+	daemon      string // empty: unknown
+	host        string
+	port        uint16
+	kind        string           // of addresses, for the resolver: ip, ip4, ip6
+	answer      []netip.Addr     // of the last successful look-up
+	found       []netip.AddrPort // sorted
+	first       bool             // the last look-up has found the first addresses
+	sought      bool             // it was looked up before the start
+	warned      bool
+	isForDialer bool      // the resolver does not know it, so found has its key
+	warnAt      time.Time // time of the next warning, after the first one
 }
 
 // isWarningDue reports whether the log may get a warning about the name, and then starts the pause until the next one.
@@ -182,7 +188,10 @@ type finder struct {
 	log      *slog.Logger
 	reader   advice.Reader // of the log
 	next     chan *Peers   // peers of a new configuration, for run
-	found    func()        // run calls it after the first address of a host; may be nil
+	areHints bool
+	// keyOf, if not nil, returns the address for a host name that only the program's dialer knows.
+	keyOf func(host string) (key netip.AddrPort, isOwn bool)
+	found func() // run calls it after the first address of a host; may be nil
 
 	written   []netip.Addr
 	setHosts  func(context.Context, []netip.Addr) // may be nil
@@ -208,7 +217,7 @@ func newFinder(p *Peers, bind []netip.AddrPort, log *slog.Logger) *finder {
 // take replaces the peers. Names that stay keep their addresses.
 func (f *finder) take(p *Peers) {
 	old := f.names
-	f.own = p.Own
+	f.own, f.areHints = p.Own, p.AreHints
 	f.written, f.toldHosts = p.Written, nil
 	f.fixed, f.names = p.Fixed, nil
 	if len(p.Names) == 0 {
@@ -304,7 +313,7 @@ func (f *finder) peers() []netip.AddrPort {
 // unresolved returns the names for which the resolver has found no address yet.
 func (f *finder) unresolved() (hosts []string) {
 	for _, n := range f.names {
-		if len(n.answer) == 0 {
+		if len(n.answer) == 0 && !n.isForDialer {
 			hosts = append(hosts, n.host)
 		}
 	}
@@ -332,8 +341,14 @@ func (f *finder) daemonsAt(named []string) map[string]string {
 	return at
 }
 
-// targets returns the addresses of all names, with the names of their daemons.
+// targets returns the addresses of all names, with the names of their daemons. Hints have no such names.
 func (f *finder) targets() (out []ping.Target) {
+	if f.areHints {
+		for _, a := range f.peers() {
+			out = append(out, ping.Target{Addr: a})
+		}
+		return out
+	}
 	for _, n := range f.names {
 		for _, a := range n.found {
 			out = append(out, ping.Target{Name: n.daemon, Addr: a})
@@ -342,11 +357,15 @@ func (f *finder) targets() (out []ping.Target) {
 	return out[:min(len(out), packet.MaxProcs)]
 }
 
-// find looks up all names. If the resolver does not find one, it keeps its addresses: its daemons may still run.
-func (f *finder) find(ctx context.Context, now time.Time) {
+// find looks up the names, except those of some daemons. If the resolver does not find one, it keeps its addresses: its
+// daemons may still run.
+func (f *finder) find(ctx context.Context, now time.Time, except ...string) {
 	here, _ := f.here()
 	for _, n := range f.names {
 		n.first = false
+		if n.daemon != "" && slices.Contains(except, n.daemon) {
+			continue
+		}
 		within, cancel := context.WithTimeout(ctx, findTimeout)
 		addrs, err := f.resolver.LookupNetIP(within, n.kind, n.host)
 		cancel()
@@ -356,6 +375,13 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 		addrs = config.Usable(addrs)
 		if err == nil && len(addrs) == 0 {
 			err = errors.New("no usable address")
+		}
+		isUnusable := err != nil || len(reachable(addrs, f.bind)) == 0
+		if n.isForDialer = f.keyOf != nil && len(n.answer) == 0 && isUnusable; n.isForDialer {
+			if key, isOwn := f.keyOf(fmt.Sprintf("%s:%d", strings.ToLower(n.host), n.port)); !isOwn {
+				n.found = []netip.AddrPort{key}
+			}
+			continue
 		}
 		if err != nil {
 			if n.isWarningDue(now) {
@@ -377,12 +403,18 @@ func (f *finder) find(ctx context.Context, now time.Time) {
 	}
 }
 
-// run looks up names until ctx ends. set passes the known addresses to the loop, and reports whether the daemon
-// searches for others.
-func (f *finder) run(ctx context.Context, set func(context.Context, []netip.AddrPort) (searching bool, err error)) {
-	wait, last := findFirst, time.Now()
+// A search says how urgently a daemon needs the addresses of its peers.
+type search struct {
+	isAlone   bool
+	lacksData bool     // it lacks a voter or the data, or refuses a daemon that DNS may list by now
+	members   []string // of its ring
+}
+
+// run looks up names until ctx ends. set passes the known addresses to the loop.
+func (f *finder) run(ctx context.Context, set func(context.Context, []netip.AddrPort) (search, error)) {
+	wait, backoff, last := findFirst, findFirst, time.Now()
 	if slices.ContainsFunc(f.names, func(n *peerName) bool { return !n.sought }) {
-		wait = 0
+		wait, last = 0, time.Time{}
 	}
 	for {
 		f.tellHosts(ctx)
@@ -396,7 +428,7 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 		case p := <-f.next:
 			f.take(p)
 			f.checkFixed()
-			wait, last = 0, time.Time{} // the configuration may have newer addresses
+			wait, backoff, last = 0, findFirst, time.Time{} // the configuration may have newer addresses
 			continue
 		case <-due:
 		}
@@ -405,30 +437,38 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 			wait = findAlone
 			continue
 		}
-		searching, err := set(ctx, f.peers()) // a reload may have changed them
-		missing := slices.ContainsFunc(f.names, func(n *peerName) bool { return len(n.found) == 0 })
-		if err == nil && (searching || missing || time.Since(last) >= findTogether) {
-			f.find(ctx, time.Now())
-			last = time.Now()
-			_, err = set(ctx, f.peers())
-			if f.found != nil && slices.ContainsFunc(f.names, func(n *peerName) bool { return n.first }) {
-				f.found()
-			}
-		}
+		wait = findFirst
+		s, err := set(ctx, f.peers()) // a reload may have changed them
 		if err != nil {
 			return
 		}
-		f.publish()
-		wait = min(max(2*wait, findFirst), findAlone)
-		if !searching {
-			wait = findAlone // to notice when the others have gone
+		isMissing := !f.areHints && slices.ContainsFunc(f.names, func(n *peerName) bool { return len(n.found) == 0 })
+		switch age := time.Since(last); {
+		case f.areHints && !s.lacksData && !last.IsZero(): // the members need no peers
+			continue
+		case age >= findTogether, age >= backoff && (s.isAlone || isMissing):
+			f.find(ctx, time.Now())
+			if !last.IsZero() {
+				backoff = min(2*backoff, findAlone)
+			}
+			last = time.Now()
+		case s.lacksData:
+			f.find(ctx, time.Now(), s.members...)
+		default:
+			continue
 		}
+		if _, err = set(ctx, f.peers()); err != nil {
+			return
+		}
+		if f.found != nil && slices.ContainsFunc(f.names, func(n *peerName) bool { return n.first }) {
+			f.found()
+		}
+		f.publish()
 	}
 }
 
-// setPeers gives the machine the addresses of other daemons, and reports whether the daemon searches for others. The
-// finder's goroutine calls it.
-func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (searching bool, err error) {
+// setPeers gives the machine the addresses of other daemons. The finder's goroutine calls it.
+func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (s search, err error) {
 	var refused error
 	found := d.finder.targets()
 	unresolved := d.finder.unresolved()
@@ -436,10 +476,14 @@ func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (searchin
 		_, refused = m.SetPeers(now, peers, fx)
 		m.SetUnresolved(unresolved)
 		d.SetFound(found)
-		searching = host.Searching(m) || len(m.Unlisted(now)) > 0 // DNS may have it by now
+		s.lacksData = host.LacksData(m) || len(m.Unlisted(now)) > 0
+		s.isAlone = host.Searching(m)
+		if conf := m.Configuration(); conf != nil {
+			s.members = host.Names(conf.Members)
+		}
 	})
 	if refused != nil {
 		d.Config().Logger.Error("peers: cannot use the new addresses of other daemons", "reason", refused.Error())
 	}
-	return searching, err
+	return s, err
 }

@@ -90,7 +90,7 @@ func Start(cfg Config, build func(host.Boot) (host.Machine, error)) (*Daemon, er
 		}
 		return err
 	}
-	cfg.Background = append(cfg.Background, d.find, d.serveEtcd, d.followRenewals)
+	cfg.Background = append(cfg.Background, d.find, d.seek, d.serveEtcd, d.followRenewals)
 	d.cfg = cfg
 	if _, err = host.Start(cfg.Config, build); err != nil {
 		d.control.Close()
@@ -148,6 +148,9 @@ func (d *Daemon) find(ctx context.Context) {
 		d.finder.found = func() { d.readdress(ctx) }
 	}
 	d.finder.setHosts = d.setHosts
+	if s := &d.cfg.Streams; s.Carries && s.DialsNames && s.Host != "" {
+		d.finder.keyOf = d.keyOf
+	}
 	d.finder.run(ctx, d.setPeers)
 }
 

@@ -20,7 +20,7 @@ func (p *parts) streamConfig(c *config.Config, self int) host.StreamConfig {
 	if p.peerCertificate != nil {
 		s.Trust = p.peerCertificate.Trust
 	}
-	s.Advertise = c.Peering.Advertise
+	s.Advertise, s.Host, s.DialsNames = c.Peering.Advertise, c.Peering.Host, c.Peering.HasOwnStreams
 	if own := c.Daemons[self].Addr; c.Ranked && own.Addr().IsValid() {
 		s.Advertise = cmp.Or(s.Advertise, own)
 	}

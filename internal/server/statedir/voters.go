@@ -19,29 +19,43 @@ import (
 	"evensong/internal/proto/replica"
 )
 
-// VotersFile of the state directory has the past voters of the data, and the last addresses of the present ones. It is
-// text with a checksum:
+// VotersFile of the state directory has the past voters of the data, and the last addresses and the host names of the
+// present ones. It is text with a checksum:
 //
-//	evensong voters 1
+//	evensong voters VERSION
 //	data FAMILY
 //	peers DIGEST
 //	past HASH            for each past or present voter
 //	voter ADDRESS "NAME" for each present voter
+//	origin ORIGIN        from here on only in version 2
+//	self "HOST:PORT"
+//	host HOST:PORT "NAME" for each present voter with a host name
 //	crc32c CHECKSUM
 //
+// A daemon writes version 1 while that loses nothing, because the previous release ignores version 2.
 // The daemon works without the file, so it ignores one that it cannot read.
 const VotersFile = "voters"
 
 // maxVotersBytes is above the length of every valid VotersFile.
-const maxVotersBytes = 16 << 10
+const maxVotersBytes = 32 << 10
 
 func encodeVoters(known *membership.KnownVoters) []byte {
-	b := fmt.Appendf(nil, "evensong voters 1\ndata %016x\npeers %016x\n", known.Family, known.Peers)
+	version := 1
+	if known.Host != "" || len(known.Hosts) > 0 || (known.Origin != 0 && known.Origin != known.Family) {
+		version = 2
+	}
+	b := fmt.Appendf(nil, "evensong voters %d\ndata %016x\npeers %016x\n", version, known.Family, known.Peers)
 	for _, h := range known.Past {
 		b = fmt.Appendf(b, "past %016x\n", uint64(h))
 	}
 	for _, v := range known.Addrs {
 		b = fmt.Appendf(b, "voter %v %q\n", v.Addr, v.Name)
+	}
+	if version == 2 {
+		b = fmt.Appendf(b, "origin %016x\nself %q\n", known.Origin, known.Host)
+	}
+	for _, v := range known.Hosts {
+		b = fmt.Appendf(b, "host %s %q\n", v.Host, v.Name)
 	}
 	return withChecksum(b)
 }
@@ -54,6 +68,17 @@ func decodeVoters(b []byte) (membership.KnownVoters, error) {
 		switch key, value, _ := strings.Cut(line, " "); key {
 		case "data":
 			known.Family, _ = strconv.ParseUint(value, 16, 64)
+		case "origin":
+			known.Origin, _ = strconv.ParseUint(value, 16, 64)
+		case "self":
+			known.Host, _ = strconv.Unquote(value)
+		case "host":
+			host, quoted, _ := strings.Cut(value, " ")
+			name, _ := strconv.Unquote(quoted)
+			if !packet.IsHostName(host) || name == "" || len(name) > packet.MaxName {
+				return membership.KnownVoters{}, errDamaged
+			}
+			known.Hosts = append(known.Hosts, packet.HostName{Name: name, Host: host})
 		case "peers":
 			known.Peers, _ = strconv.ParseUint(value, 16, 64)
 		case "past":
@@ -69,7 +94,7 @@ func decodeVoters(b []byte) (membership.KnownVoters, error) {
 			known.Addrs = append(known.Addrs, membership.VoterAddr{Name: name, Addr: addr})
 		}
 	}
-	fits := len(known.Past) <= packet.MaxRosterVoters && len(known.Addrs) <= replica.MaxVoters
+	fits := len(known.Past) <= packet.MaxRosterVoters && max(len(known.Addrs), len(known.Hosts)) <= replica.MaxVoters
 	if !fits || !bytes.Equal(b, encodeVoters(&known)) {
 		return membership.KnownVoters{}, errDamaged
 	}

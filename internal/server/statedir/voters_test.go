@@ -24,9 +24,14 @@ var someVoters = membership.KnownVoters{Family: 2, Peers: 7, Past: []packet.Name
 	}}
 
 func TestVotersFileNoticesDamage(t *testing.T) {
-	b := encodeVoters(&someVoters)
-	if got, err := decodeVoters(b); err != nil || !reflect.DeepEqual(got, someVoters) {
+	named := someVoters
+	named.Origin, named.Host, named.Hosts = 1, "d.example:4803", []packet.HostName{{Name: "c", Host: "c.example:1"}}
+	b := encodeVoters(&named)
+	if got, err := decodeVoters(b); err != nil || !reflect.DeepEqual(got, named) {
 		t.Fatalf("got %+v, %v", got, err)
+	}
+	if plain := encodeVoters(&someVoters); !strings.HasPrefix(string(plain), "evensong voters 1\n") {
+		t.Errorf("the previous release would ignore %s", plain)
 	}
 	for i := range 8 * len(b) {
 		damaged := slices.Clone(b)
@@ -52,6 +57,7 @@ func TestStoreWritesTheNewestVoters(t *testing.T) {
 	largest := membership.KnownVoters{
 		Family: 4, Past: make([]packet.NameHash, packet.MaxRosterVoters),
 		Addrs: slices.Repeat([]membership.VoterAddr{longest}, replica.MaxVoters),
+		Hosts: slices.Repeat([]packet.HostName{{Name: longest.Name, Host: strings.Repeat("h", packet.MaxName)}}, replica.MaxVoters),
 	}
 	d.StoreVoters(&someVoters)
 	d.StoreVoters(&largest)

@@ -90,7 +90,7 @@ func (p *Port) serve(c *conn, g *guest, e Entrance) {
 		v = lacksService
 	}
 	if err == nil {
-		_, err = c.plaintext().Write(answer{v, p.announced(c)}.append(nil))
+		_, err = c.plaintext().Write(answer{v, p.announced(c), h.host != "", p.cfg.Host}.append(nil))
 	}
 	switch {
 	case err != nil || v != accepted:
@@ -98,7 +98,7 @@ func (p *Port) serve(c *conn, g *guest, e Entrance) {
 	case service != nil:
 		service.offer(c, g)
 	default:
-		p.ring.Load().serve(c, g, h.from)
+		p.ring.Load().serve(c, g, p.sourceOf(c, h))
 	}
 }
 

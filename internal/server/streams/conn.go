@@ -16,10 +16,11 @@ type conn struct {
 	ctx  context.Context
 	fail context.CancelCauseFunc
 
-	raw   net.Conn
-	keep  func() bool // spares raw from the end of ctx; false: it is too late
-	below below
-	tls   *tls.Conn // above below; nil: without TLS
+	raw     net.Conn
+	keep    func() bool // spares raw from the end of ctx; false: it is too late
+	below   below
+	tls     *tls.Conn // above below; nil: without TLS
+	isNamed bool      // the answer has a host name
 }
 
 // below is the connection under TLS. After the hello, a stream replaces its reads or writes by some that never wait.

@@ -3,8 +3,10 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"net"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -18,6 +20,10 @@ const (
 	dialPause  = 100 * time.Millisecond
 	// udpPause replaces them if the other daemon probably takes each dial for a faulty client, or is this daemon.
 	udpPause = time.Second
+	// lookupPause replaces them if a host name has no address, or a stale one.
+	lookupPause = 500 * time.Millisecond
+	// contactDials is how much longer than a dial the first contact of two daemons takes at most.
+	contactDials = 4
 	// staleAfter is the longest dial after which the waiting datagrams are still sent (STR-8).
 	staleAfter = 20 * time.Millisecond
 	// dialBytes may wait for a dial. Further datagrams are lost, as on their way to a daemon that is down.
@@ -45,6 +51,9 @@ type link struct {
 	state   State
 	abort   context.CancelCauseFunc // ends the present attempt, or its stream
 	next    successor
+	host    string    // of the daemon at this address; empty: it is unknown
+	byName  bool      // the next dial uses host, because that of the address has failed
+	ripeAt  time.Time // when the stream has had the time for a first contact
 }
 
 func newLink(t *Transport, to netip.AddrPort) *link {
@@ -139,7 +148,10 @@ func (k *link) serve() {
 		k.mu.Unlock()
 		out, failure := k.dial(ctx, isLimited, attempts > quickDials)
 		report(failure)
-		if out != nil && k.t.cfg.Reached != nil {
+		if failure != nil && (failure.Fault != FaultRefused || attempts >= quickDials) {
+			k.switchWay()
+		}
+		if out != nil && !out.isNamed && k.t.cfg.Reached != nil {
 			k.t.cfg.Reached(k.to, k.announced())
 		}
 		if out != nil && k.carry(ctx, out) >= patience {
@@ -157,6 +169,24 @@ func (k *link) serve() {
 	}
 }
 
+// switchWay lets the next dial use the host name in place of the address, or the other way round (JOIN-12).
+func (k *link) switchWay() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.byName = !k.byName
+}
+
+// hostToDial returns the host name for the next dial, or nothing for the address.
+func (k *link) hostToDial() string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.host = cmp.Or(k.t.port.HostAt(k.to), k.host)
+	if k.byName || isKey(k.to) {
+		return k.host
+	}
+	return ""
+}
+
 func (k *link) announced() netip.AddrPort {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -165,7 +195,13 @@ func (k *link) announced() netip.AddrPort {
 
 // pause returns the time between an attempt and the next one. failure is nil if the attempt had a stream.
 func (k *link) pause(attempts int, failure *Error) time.Duration {
+	var isLookup bool
+	if failure != nil {
+		_, isLookup = errors.AsType[*net.DNSError](failure)
+	}
 	switch {
+	case failure == errOtherHost, isLookup:
+		return lookupPause
 	case failure == errClientPort, failure == errOwnAddress,
 		k.t.cfg.BesideUDP && failure != nil && failure.Fault == FaultNoDaemon:
 		return udpPause
@@ -197,7 +233,7 @@ func (k *link) dial(ctx context.Context, isLimited, hasPaused bool) (*outbound, 
 		out.hasCarried.Store(true)
 		out.send(waiting)
 	}
-	k.state.Announced = theirs
+	k.state.Announced, k.ripeAt = theirs, time.Now().Add(udpPause+contactDials*time.Since(began))
 	k.stream.Store(out)
 	return out, nil
 }
@@ -220,7 +256,7 @@ func (k *link) connect(ctx context.Context, isLimited bool) (*conn, netip.AddrPo
 	if isLimited {
 		dial = port.cfg.DialShort
 	}
-	c, theirs, failure := port.connect(ctx, dial, k.to, "")
+	c, theirs, failure := port.connect(ctx, dial, k.to, k.hostToDial(), "")
 	if aborted, ok := errors.AsType[*Error](context.Cause(ctx)); ok && failure != nil {
 		failure = aborted
 	}

@@ -3,6 +3,7 @@
 package streams
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -22,7 +23,7 @@ const (
 	closeTimeout = time.Second
 )
 
-// A DialFunc makes a connection to an IP address with a port. It must return when its context ends.
+// A DialFunc makes a connection to an IP address or a host name, with a port. It must return when its context ends.
 type DialFunc = func(ctx context.Context, address string) (net.Conn, error)
 
 // Config configures a Port.
@@ -33,6 +34,10 @@ type Config struct {
 	// Addr is where the other daemons dial this one. An unspecified address stands for the local address of each
 	// connection (STR-2).
 	Addr netip.AddrPort
+	// Host is the HOST:PORT at which the other daemons find this one. It may be empty.
+	Host string
+	// DialsNames says that Dial gets the host name of each daemon that has one.
+	DialsNames bool
 	// Trust secures the streams of the ring. Nil means no TLS.
 	Trust *Trust
 	// AdmitClient takes a client's connection with all of its bytes unread. Only an Entrance with Clients needs it.
@@ -54,6 +59,7 @@ type Port struct {
 	cancel context.CancelFunc
 	gate   tlsgate.Gate
 	guests guests
+	names  names
 	trust  atomic.Pointer[Trust]
 	ring   atomic.Pointer[Transport] // nil: the ring uses only UDP
 	links  sync.Map                  // has the ring's links that can limit their segments, by address
@@ -73,6 +79,7 @@ func NewPort(cfg Config) *Port {
 	p := &Port{cfg: cfg, gate: tlsgate.New(), services: map[string]*Service{}, secured: map[*conn]struct{}{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.guests.init(&cfg)
+	p.names.byAddr = map[netip.AddrPort]string{}
 	p.trust.Store(cfg.Trust)
 	return p
 }
@@ -168,6 +175,8 @@ func (p *Port) announced(c *conn) netip.AddrPort {
 		if !local.IsLoopback() {
 			p.locals.Store(own, time.Now())
 		}
+	} else if p.cfg.Host != "" {
+		own = KeyOf(p.cfg.Host)
 	}
 	return own
 }
@@ -183,66 +192,99 @@ var errNoAddress = &Error{FaultUnreachable,
 	errors.New("the connection has no local IP address that this daemon could announce; set Advertise")}
 
 // connect returns a connection whose other end is a running daemon (STR-4), with the address that it announces. ctx
-// limits the attempt. An empty service stands for the ring.
+// limits the attempt. An empty service stands for the ring. With a host name, the dialer gets that in place of to.
 func (p *Port) connect(
-	ctx context.Context, dial DialFunc, to netip.AddrPort, service string,
+	ctx context.Context, dial DialFunc, to netip.AddrPort, host, service string,
 ) (*conn, netip.AddrPort, *Error) {
-	raw, err := dial(ctx, to.String())
+	if isKey(to) && host == "" {
+		host = p.HostAt(to)
+		if host == "" {
+			return nil, netip.AddrPort{}, errUnknownKey
+		}
+	}
+	h := hello{service: service}
+	if service == "" {
+		h.host = p.cfg.Host
+	}
+	c, a, failure := p.exchange(ctx, dial, cmp.Or(host, to.String()), h)
+	if h.host != "" && failure != nil && failure.Fault == FaultNoDaemon && ctx.Err() == nil {
+		h.host = "" // the previous release closes a connection whose hello has a host name
+		c, a, failure = p.exchange(ctx, dial, cmp.Or(host, to.String()), h)
+	}
+	isOther := (a.isNamed && a.host != host) || (!isKey(to) && a.from != to)
+	switch {
+	case failure == errSelf && a.from == to:
+		failure = errOwnAddress
+	case failure == nil && host != "" && isOther:
+		failure = errOtherHost
+		c.fail(failure)
+	case failure == nil && a.host != "":
+		c.isNamed, a.from = true, to // its announced address may not be its source, which the answer to a call shows
+	}
+	if failure != nil {
+		return nil, a.from, failure
+	}
+	return c, a.from, nil
+}
+
+// exchange dials, and exchanges a hello for its answer.
+func (p *Port) exchange(ctx context.Context, dial DialFunc, address string, h hello) (*conn, answer, *Error) {
+	raw, err := dial(ctx, address)
 	if err != nil {
-		return nil, netip.AddrPort{}, dialError(err)
+		return nil, answer{}, dialError(err)
 	}
 	c := newConn(p.ctx, raw)
 	stop := context.AfterFunc(ctx, func() { c.fail(ctx.Err()) })
 	reply := &firstBytes{from: raw}
 	c.below.reader = reply
-	theirs, failure := p.greet(c, service)
+	h.from = p.announced(c)
+	a, failure := p.greet(c, h)
 	c.below.reader = raw
 	switch {
 	case !stop():
 		failure = helloError(ctx.Err())
-	case failure != nil && service == "" && reply.isFromClientPort():
+	case failure != nil && h.service == "" && reply.isFromClientPort():
 		failure = errClientPort
-	case failure == errSelf && theirs == to:
-		failure = errOwnAddress
 	}
 	if failure != nil {
 		c.fail(failure)
-		return nil, theirs, failure
 	}
-	return c, theirs, nil
+	return c, a, failure
 }
 
-// greet sends the hello on a dialed connection, and returns the address in the answer.
-func (p *Port) greet(c *conn, service string) (netip.AddrPort, *Error) {
-	h := hello{p.announced(c), service}
-	if service == "" && h.from.Addr().IsUnspecified() {
-		return netip.AddrPort{}, errNoAddress
+// greet sends the hello on a dialed connection, and returns the answer.
+func (p *Port) greet(c *conn, h hello) (answer, *Error) {
+	if h.service == "" && h.from.Addr().IsUnspecified() {
+		return answer{}, errNoAddress
 	}
 	first := []byte{FirstByte}
-	if trust := p.trust.Load(); trust != nil && service == "" {
+	if trust := p.trust.Load(); trust != nil && h.service == "" {
 		c.tls = tls.Client(&c.below, trust.dials)
 		_, err := c.raw.Write(first)
 		if err == nil {
 			err = c.tls.Handshake()
 		}
 		if err != nil {
-			return netip.AddrPort{}, helloError(err)
+			return answer{}, helloError(err)
 		}
 		p.follow(c, trust)
 		first = nil
 	}
 	_, _ = c.plaintext().Write(h.append(first)) // the read finds the error, or an alert that explains it
 	a, err := readAnswer(c.plaintext())
-	isLocal := p.hasJustAnnounced(a.from)
+	isSelf := a.from == h.from || p.hasJustAnnounced(a.from)
+	if a.host != "" { // daemons behind NAT can have the same address
+		isSelf = a.host == h.host
+	}
 	switch {
 	case err != nil:
-		return netip.AddrPort{}, helloError(err)
+		return answer{}, helloError(err)
 	case a.verdict != accepted:
-		return netip.AddrPort{}, a.verdict.refusal()
-	case service == "" && (a.from == h.from || isLocal): // STR-16
-		return a.from, errSelf
+		return answer{}, a.verdict.refusal()
+	case h.service == "" && isSelf: // STR-16
+		return a, errSelf
 	}
-	return a.from, nil
+	return a, nil
 }
 
 // probedService is the service that ProbeServices asks for. The answer that it does not exist proves the path.
@@ -253,7 +295,7 @@ const probedService = "evensong doctor"
 func (p *Port) ProbeServices(ctx context.Context, to netip.AddrPort) *Error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	c, _, failure := p.connect(ctx, p.cfg.Dial, to, probedService)
+	c, _, failure := p.connect(ctx, p.cfg.Dial, to, "", probedService)
 	if failure == nil {
 		c.fail(net.ErrClosed)
 	} else if failure.Fault == FaultNoService {

@@ -15,7 +15,7 @@ import (
 func TestHelloAsReleased(t *testing.T) {
 	v4, v6 := netip.MustParseAddrPort("192.0.2.1:4803"), netip.MustParseAddrPort("[2001:db8::1]:4804")
 	testrelease.Frozen(t, testrelease.WithLarge, "first byte", []byte{FirstByte})
-	for form, want := range map[string]hello{"hello of the ring": {v4, ""}, "hello of a service": {v6, "map"}} {
+	for form, want := range map[string]hello{"hello of the ring": {from: v4}, "hello of a service": {from: v6, service: "map"}} {
 		got, err := readHello(bytes.NewReader(testrelease.Frozen(t, testrelease.WithLarge, form, want.append(nil))))
 		if err != nil || got != want {
 			t.Errorf("FROZEN: %s is %+v, want %+v: %v", form, got, want, err)
@@ -25,7 +25,7 @@ func TestHelloAsReleased(t *testing.T) {
 		"accepted": accepted, "needs TLS": needsTLS, "lacks TLS": lacksTLS, "lacks the ring": lacksRing,
 		"lacks the service": lacksService,
 	} {
-		want := answer{v, v4}
+		want := answer{verdict: v, from: v4}
 		got, err := readAnswer(bytes.NewReader(testrelease.Frozen(t, testrelease.WithLarge, form, want.append(nil))))
 		if err != nil || got != want {
 			t.Errorf("FROZEN: %s is %+v, want %+v: %v", form, got, want, err)

@@ -213,7 +213,7 @@ func dialsArePaced(r rule, n *network) {
 	serveMock(n, address(3), func(c net.Conn) { // its streams end at once
 		_, _ = io.ReadFull(c, make([]byte, 1))
 		_, _ = readHello(c)
-		_, _ = c.Write(answer{accepted, address(3)}.append(nil))
+		_, _ = c.Write(answer{verdict: accepted, from: address(3)}.append(nil))
 	})
 	for _, to := range []netip.AddrPort{address(2), address(3)} {
 		for range 950 {

@@ -61,7 +61,7 @@ func (p *Port) Probe(ctx context.Context, to netip.AddrPort) Probed {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	c, theirs, failure := p.connect(ctx, p.cfg.Dial, to, "")
+	c, theirs, failure := p.connect(ctx, p.cfg.Dial, to, "", "")
 	if failure == nil {
 		c.fail(net.ErrClosed)
 	}
@@ -132,7 +132,7 @@ func afterDial(dial DialFunc, f func()) DialFunc {
 // sendLong connects, writes longBytes, and waits for the given number of signs. The bytes begin a frame that never
 // ends, so an acceptor of any release acknowledges them and delivers nothing.
 func (p *Port) sendLong(ctx context.Context, dial DialFunc, to netip.AddrPort, signs int) Probed {
-	c, theirs, failure := p.connect(ctx, dial, to, "")
+	c, theirs, failure := p.connect(ctx, dial, to, "", "")
 	if failure != nil {
 		return Probed{Announced: theirs, Failure: failure}
 	}
@@ -203,7 +203,7 @@ func (k *link) limit(ctx context.Context) {
 	if s.IsUp {
 		ctx, cancel := context.WithTimeout(ctx, slowHello)
 		defer cancel()
-		next.conn, next.announced, _ = k.t.port.connect(ctx, k.t.port.cfg.DialShort, k.to, "") // or else the link dials
+		next.conn, next.announced, _ = k.t.port.connect(ctx, k.t.port.cfg.DialShort, k.to, k.hostToDial(), "")
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -81,7 +81,7 @@ func (s *Service) Dial(ctx context.Context, to netip.AddrPort) (net.Conn, error)
 	if s.ctx.Err() != nil {
 		return nil, net.ErrClosed
 	}
-	c, _, failure := s.port.connect(ctx, s.port.cfg.Dial, to, s.name)
+	c, _, failure := s.port.connect(ctx, s.port.cfg.Dial, to, "", s.name)
 	if failure != nil {
 		return nil, failure
 	}

@@ -32,19 +32,17 @@ func DialShortTCP(source func(to netip.AddrPort) netip.Addr) DialFunc {
 // end. macOS and the BSDs accept it only afterwards, for their own segments.
 func dialTCP(source func(to netip.AddrPort) netip.Addr, tune func(syscall.RawConn)) DialFunc {
 	return func(ctx context.Context, address string) (net.Conn, error) {
-		to, err := netip.ParseAddrPort(address)
-		if err != nil {
-			return nil, err
-		}
 		d := net.Dialer{Timeout: connectTimeout}
 		d.Control = func(_, _ string, socket syscall.RawConn) error {
 			tune(socket)
 			return nil
 		}
-		from := source(to)
-		isBehindProxy := from.IsLoopback() && !to.Addr().IsLoopback()
-		if from.IsValid() && from.Is4() == to.Addr().Is4() && !isBehindProxy {
-			d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
+		if to, err := netip.ParseAddrPort(address); err == nil { // for a host name, the kernel chooses
+			from := source(to)
+			isBehindProxy := from.IsLoopback() && !to.Addr().IsLoopback()
+			if from.IsValid() && from.Is4() == to.Addr().Is4() && !isBehindProxy {
+				d.LocalAddr = net.TCPAddrFromAddrPort(netip.AddrPortFrom(from, 0))
+			}
 		}
 		c, err := d.DialContext(ctx, "tcp", address)
 		if err != nil {

@@ -3,6 +3,7 @@
 package streams
 
 import (
+	"errors"
 	"maps"
 	"net/netip"
 	"slices"
@@ -37,7 +38,7 @@ type RingConfig struct {
 	Wake func()
 	// Report, if not nil, learns that an address has no stream, of another fault, and with nil that it has one.
 	Report func(to netip.AddrPort, failure *Error)
-	// Reached, if not nil, learns of each new stream to an address, and which address that daemon announces.
+	// Reached, if not nil, learns of each new stream to a daemon without a host name, and which address it announces.
 	Reached func(to, announced netip.AddrPort)
 	// Stats gets the counts of datagrams.
 	Stats *transport.Stats
@@ -164,6 +165,21 @@ func (t *Transport) sweep() {
 func (t *Transport) forget(k *link) {
 	k.cancel()
 	delete(t.links, k.to)
+}
+
+var errRedial = &Error{FaultClosed, errors.New("this daemon has dialed again, to reach another daemon")}
+
+// Redial ends the stream to an address, unless it is new. A load balancer or DNS may lead the next one elsewhere.
+func (t *Transport) Redial(to netip.AddrPort) {
+	k := t.links[to]
+	if k == nil {
+		return
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.stream.Load() != nil && time.Now().After(k.ripeAt) {
+		k.abort(errRedial)
+	}
 }
 
 // Flush gives the queues a moment to empty before Port.Close, because the last datagrams announce the leave.

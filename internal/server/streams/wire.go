@@ -9,6 +9,9 @@
 //	dialer:   0xE5 · [TLS from here] · "EVD1" · address 18 · length 1 · name of a service, empty for the ring
 //	acceptor: "EVD1" · verdict 1 · address 18
 //
+// A dialer with a host name writes "EVD2", and ends its hello with length 1 · host name. The answer then has the same
+// magic and the same ending, in which the acceptor's host name may be empty.
+//
 // An address has an IPv6 address, in which IPv4 is mapped, and a port. Integers are little-endian. On a stream of the
 // ring, frames follow from the dialer: length 2 · datagram. The acceptor sends only signs, which are single bytes that
 // show that it reads. An empty frame asks for a sign.
@@ -31,7 +34,7 @@ const (
 	// MaxServiceName bounds the name of a service, in bytes.
 	MaxServiceName = math.MaxUint8
 
-	magic = "EVD1"
+	magic, namedMagic = "EVD1", "EVD2"
 	// recordHandshake is the first byte of TLS.
 	recordHandshake = 0x16
 
@@ -64,50 +67,81 @@ var errNoHello = errors.New("the bytes are not from a daemon")
 type hello struct {
 	from    netip.AddrPort // only a claim (STR-3)
 	service string         // empty: the ring
+	host    string         // HOST:PORT; empty: the dialer tells none
 }
 
 func (h hello) append(b []byte) []byte {
-	b = appendAddress(append(b, magic...), h.from)
-	return append(append(b, byte(len(h.service))), h.service...)
+	if h.host == "" {
+		return appendText(appendAddress(append(b, magic...), h.from), h.service)
+	}
+	return appendText(appendText(appendAddress(append(b, namedMagic...), h.from), h.service), h.host)
 }
 
 // readHello reads a hello, and no byte beyond it.
-func readHello(r io.Reader) (hello, error) {
-	var head [len(magic) + addressBytes + 1]byte
-	_, err := io.ReadFull(r, head[:])
+func readHello(r io.Reader) (h hello, err error) {
+	var head [len(magic) + addressBytes]byte
+	_, err = io.ReadFull(r, head[:])
 	if err != nil {
 		return hello{}, err
 	}
-	if string(head[:len(magic)]) != magic {
+	isNamed := string(head[:len(magic)]) == namedMagic
+	if !isNamed && string(head[:len(magic)]) != magic {
 		return hello{}, errNoHello
 	}
-	name := make([]byte, head[len(head)-1])
-	_, err = io.ReadFull(r, name)
-	return hello{parseAddress(head[len(magic):]), string(name)}, err
+	h.from = parseAddress(head[len(magic):])
+	h.service, err = readText(r)
+	if err == nil && isNamed {
+		h.host, err = readText(r)
+		if err == nil && !packet.IsHostName(h.host) {
+			err = errNoHello
+		}
+	}
+	return h, err
 }
 
 // answer is the acceptor's first message.
 type answer struct {
 	verdict verdict
 	from    netip.AddrPort
+	isNamed bool   // the hello had a host name
+	host    string // only with isNamed; may be empty
 }
 
 func (a answer) append(b []byte) []byte {
-	return appendAddress(append(append(b, magic...), byte(a.verdict)), a.from)
+	if !a.isNamed {
+		return appendAddress(append(append(b, magic...), byte(a.verdict)), a.from)
+	}
+	return appendText(appendAddress(append(append(b, namedMagic...), byte(a.verdict)), a.from), a.host)
 }
 
 // readAnswer reads an answer, and no byte beyond it.
-func readAnswer(r io.Reader) (answer, error) {
+func readAnswer(r io.Reader) (a answer, err error) {
 	var b [answerBytes]byte
-	_, err := io.ReadFull(r, b[:])
+	_, err = io.ReadFull(r, b[:])
 	if err != nil {
 		return answer{}, err
 	}
 	v, ok := parseVerdict(b[:])
-	if !ok {
+	a = answer{verdict: v, from: parseAddress(b[len(magic)+1:]), isNamed: string(b[:len(magic)]) == namedMagic}
+	if a.isNamed {
+		a.host, err = readText(r)
+	} else if !ok {
 		return answer{}, errNoHello
 	}
-	return answer{v, parseAddress(b[len(magic)+1:])}, nil
+	return a, err
+}
+
+func appendText(b []byte, s string) []byte { return append(append(b, byte(len(s))), s...) }
+
+func readText(r io.Reader) (string, error) {
+	var length [1]byte
+	_, err := io.ReadFull(r, length[:])
+	if err != nil {
+		return "", err
+	}
+	text := make([]byte, length[0])
+	_, err = io.ReadFull(r, text)
+	return string(text), err
 }
 
 // parseVerdict needs only the first five bytes of an answer, which are all that crypto/tls shows of a foreign record.

@@ -24,10 +24,12 @@ func TestVectors(t *testing.T) {
 	from := netip.MustParseAddrPort("10.0.0.1:4803")
 	const addressed = "00000000000000000000ffff0a000001" + "c312"
 	for want, got := range map[string][]byte{
-		"45564431" + addressed + "00":     hello{from, ""}.append(nil),
-		"45564431" + addressed + "026462": hello{from, "db"}.append(nil),
-		"45564431" + "03" + addressed:     answer{lacksRing, from}.append(nil),
-		"0200" + "6869":                   appendFrame(nil, []byte("hi")),
+		"45564431" + addressed + "00":         hello{from, "", ""}.append(nil),
+		"45564431" + addressed + "026462":     hello{from, "db", ""}.append(nil),
+		"45564431" + "03" + addressed:         answer{lacksRing, from, false, ""}.append(nil),
+		"45564432" + addressed + "0003613a31": hello{from, "", "a:1"}.append(nil),
+		"45564432" + "00" + addressed + "00":  answer{accepted, from, true, ""}.append(nil),
+		"0200" + "6869":                       appendFrame(nil, []byte("hi")),
 	} {
 		if hex.EncodeToString(got) != want {
 			t.Errorf("got %x, want %s", got, want)
@@ -37,8 +39,10 @@ func TestVectors(t *testing.T) {
 
 // FuzzHello: a hello or an answer that is read encodes to the same bytes.
 func FuzzHello(f *testing.F) {
-	f.Add(hello{address(1), "db"}.append(nil))
-	f.Add(answer{needsTLS, address(1)}.append(nil))
+	f.Add(hello{address(1), "db", ""}.append(nil))
+	f.Add(hello{address(1), "", "db.example:4803"}.append(nil))
+	f.Add(answer{needsTLS, address(1), false, ""}.append(nil))
+	f.Add(answer{accepted, address(1), true, "db.example:4803"}.append(nil))
 	f.Add([]byte("GET / HTTP/1.1\r\nHost: example\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := bytes.NewReader(b)

@@ -29,6 +29,7 @@ var ownStarts = map[string]string{
 	"internal/server/host/datadisk_test.go":     "the fixture imports this package, and the disk is a fake",
 	"internal/server/host/clients_test.go":      "it tests starts that may fail",
 	"internal/server/host/reload_test.go":       "it wraps the machine, and tests changes of the timers",
+	"internal/testing/scenario/jointest/*.go":   "its daemons move between hosts, and have a resolver of their own",
 	"internal/testing/conformance/main_test.go": "it builds machines with limits that no setting has",
 }
 

@@ -1,0 +1,159 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package jointest
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"evensong/internal/admin/api"
+	"evensong/internal/proto/admit"
+	"evensong/internal/proto/node"
+	"evensong/internal/proto/replica"
+	"evensong/internal/testing/scenario"
+)
+
+// story runs a test with one site.
+func story(t *testing.T, transport int, test func(x *site)) {
+	scenario.Run(t, scenario.Config{Seed: 1, Delay: time.Millisecond}, func(s *scenario.Scenario) {
+		test(newSite(s, "x", "x", transport))
+	})
+}
+
+// foundAtFirst lets the first member bootstrap without peers, and two others join at its name.
+func (x *site) foundAtFirst() (a, b, c *pod) {
+	x.env = map[string]string{"JOIN": "true"}
+	a = x.grow(1)[0]
+	a.must(a.bootstrap(false))
+	a.claim()
+	x.env["JOIN"] = "kv-0.x"
+	for _, p := range x.grow(2) {
+		p.vote()
+	}
+	return a, x.pods[1], x.pods[2]
+}
+
+// stays demands that a condition holds for some time.
+func (x *site) stays(rule, what string, d time.Duration, holds func() bool) {
+	x.Require(!x.Within(d, func() bool { return !holds() }), rule, "it is not true that %s", what)
+}
+
+func TestQuorumMeetsWithoutItsJoinAddress(t *testing.T) {
+	story(t, tunnel, func(x *site) {
+		a, b, c := x.foundAtFirst()
+		a.stop()
+		b.move()
+		c.move()
+		b.start()
+		c.start("JOIN=true")
+		x.await("MEET", meetTime, b, c)
+		status, err := b.daemon.Control().Status(context.Background())
+		b.must(err)
+		isNamed := func(v api.DataVoter) bool { return v.Address == v.Name+".x:4803" }
+		x.Require(isNamed(status.Data.Voters[0]) && isNamed(status.Data.Voters[2]), "BOOK", "%+v", status.Data.Voters)
+	})
+}
+
+// A newcomer learns the name of a voter that it has never met.
+func TestBookHasAbsentVoters(t *testing.T) {
+	story(t, udp, func(x *site) {
+		a, b, c := x.foundAtFirst()
+		c.move()
+		d := x.grow(1)[0]
+		x.await("MEET", meetTime, d)
+		a.stop()
+		b.stop()
+		c.start("JOIN=true")
+		x.Require(x.Within(meetTime, func() bool { return d.members() == 2 }), "BOOK", "the newcomer has not found %v", c)
+	})
+}
+
+// The first member loses its volume, and its provisioning bootstraps again. An empty pod has joined it meanwhile.
+func TestBootstrapOutlastsTheSearch(t *testing.T) {
+	story(t, udp, func(x *site) {
+		a, _, _ := x.foundAtFirst()
+		a.stop()
+		a.host, a.dir = x.newHost(), x.T.TempDir()
+		a.start("JOIN=true")
+		x.env["JOIN"] = a.host.Name
+		x.grow(1)
+		time.AfterFunc(node.SearchTime-2*time.Second, a.publish)
+		err := a.bootstrap(true)
+		x.Require(errors.Is(err, replica.ErrExists), "SECOND", "the bootstrap returns %v", err)
+		x.await("MEET", meetTime, x.pods...)
+		x.Require(a.claim() == "x", "SECOND", "the data is new")
+	})
+}
+
+// A member that has begun other data is reported, and gets no Join. It has no host name, so it would admit the others.
+func TestOtherDataIsLeftAlone(t *testing.T) {
+	story(t, udp, func(x *site) {
+		a, b, c := x.foundAtFirst()
+		a.stop()
+		a.host, a.dir = x.newHost(), x.T.TempDir()
+		a.start("JOIN=true", "ADVERTISE=")
+		a.must(a.bootstrap(false))
+		a.publish()
+		x.stays("MERGE", "the quorum commits alone", meetTime, func() bool { return b.commits() && c.members() == 2 })
+		var rows int
+		a.ask(func(m *node.Machine) { rows = len(m.Order().Membership().Table().Order) })
+		x.Require(rows == 1, "MERGE", "%v has got a Join", a)
+		var strangers []admit.Stranger
+		b.host.Ask(func(m *node.Machine, now time.Duration) { strangers = m.Status(now).Strangers })
+		x.Require(slices.Equal(strangers, []admit.Stranger{{Name: a.name, Addr: a.host.Addr}}), "TOLD", "%v", strangers)
+	})
+}
+
+// A copy with another host name does not seek the originals. It does when it gets its own name back.
+func TestSettingsOnlySuspend(t *testing.T) {
+	story(t, udp, func(x *site) {
+		a, b, c := x.foundAtFirst()
+		a.stop()
+		b.move()
+		c.stop()
+		b.start("JOIN=true", "ADVERTISE=kv-1.copy")
+		c.start("JOIN=true", "ADVERTISE=kv-2.copy")
+		x.stays("COPY", "the copies are alone", meetTime, func() bool { return b.members() < 2 })
+		b.move()
+		c.move()
+		b.start()
+		c.start()
+		x.await("MEET", meetTime, b, c)
+	})
+}
+
+// The balancer also has empty members, which prove nothing.
+func TestJoinThroughBalancer(t *testing.T) {
+	story(t, tcp, func(x *site) {
+		x.env["JOIN"] = balancer
+		x.grow(3)
+		x.stays("FIRST", "a balancer begins no data", 2*node.SearchTime, func() bool { return x.pods[0].family() == 0 })
+		for _, p := range x.pods {
+			p.stop()
+		}
+		x.env = map[string]string{"JOIN": "true"}
+		x.pods[0].start()
+		x.pods[0].must(x.pods[0].bootstrap(false))
+		x.env["JOIN"], x.turn = balancer, 0
+		x.pods[1].start()
+		x.pods[2].start()
+		x.await("EMPTY", 10*time.Second, x.pods...)
+	})
+}
+
+// A later member, which may have the data, is in DNS and does not answer.
+func TestFirstVotersWaitForEachAddress(t *testing.T) {
+	story(t, udp, func(x *site) {
+		x.grow(4)[3].stop()
+		a := x.pods[0]
+		x.stays("FIRST", "no data begins", 2*node.SearchTime, func() bool { return a.family() == 0 })
+		x.Require(strings.Contains(a.why(), x.pods[3].host.Name), "TOLD", "%s", a.why())
+		x.pods[3].start()
+		x.stays("FIRST", "the search time passes", node.SearchTime, func() bool { return a.family() == 0 })
+		x.await("FIRST", meetTime, x.pods...)
+	})
+}
