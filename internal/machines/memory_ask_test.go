@@ -113,3 +113,23 @@ func TestAskOneState(t *testing.T) {
 		work.Wait()
 	})
 }
+
+// A call that waits for a copy ends when the copy stops, and later calls fail too.
+func TestCallsOfStoppedCopy(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		ctx := t.Context()
+		o, slow := openNotes(t, c.open()), openNotes(t, c.open())
+		synctest.Wait()
+		slow.state().hang = make(chan struct{})
+		defer close(slow.state().hang)
+		time.AfterFunc(time.Second, func() { o.Fail(ErrStopped) })
+		for i, err := range []error{
+			errorOf(replicated.Ask(ctx, o.Object, "")), errorOf(replicated.Ask(ctx, o.Object, "")),
+			o.ReadKey(ctx, "k", func(*notes) {}), errorOf(o.Do(ctx, note{})),
+		} {
+			if !errors.Is(err, ErrStopped) {
+				t.Errorf("call %d returns %v", i, err)
+			}
+		}
+	})
+}

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -395,5 +397,129 @@ func TestManyUnderWay(t *testing.T) {
 	apply(update.Envelope{Results: r.results()})
 	if r.agreed < last {
 		t.Errorf("the copies agree on %d of %d operations", r.agreed, last)
+	}
+}
+
+// A copy stops at an entry that it cannot read, because it might otherwise decide differently from the others.
+func TestUnreadableEntries(t *testing.T) {
+	for _, key := range []string{update.CopyKey + "other", update.BaseKey} {
+		if _, err := replayOf(t, newDiary).apply(&logEntry{at: 1, key: key, value: []byte("{")}); err == nil {
+			t.Errorf("the copy accepts a damaged %q", key)
+		}
+	}
+}
+
+// A change can overtake the part of a copy that has an older version of its key. The newest version counts.
+func TestOvertakenParts(t *testing.T) {
+	q, p := newQueue(), &pieces{}
+	q.Begin()
+	q.Set([]byte(update.WriterKey), []byte("new"), 5, false)
+	q.Set([]byte(update.WriterKey), []byte("old"), 4, false)
+	if got := q.kept[update.WriterKey].value; string(got) != "new" {
+		t.Errorf("the log has %q", got)
+	}
+	p.Begin()
+	p.Set([]byte("a"), []byte("trimmed"), 1, false)
+	p.Set([]byte("b"), []byte("new"), 5, false)
+	p.Set([]byte("c"), []byte("kept"), 1, false)
+	p.Set([]byte("b"), []byte("old"), 4, false)
+	p.Set([]byte("a"), []byte("c"), 3, true)
+	p.Show()
+	if got := fmt.Sprintf("%s,%s,%s", p.shown["a"].value, p.shown["b"].value, p.shown["c"].value); got != ",new,kept" {
+		t.Errorf("the pieces are %s", got)
+	}
+}
+
+func TestRewoundSnapshot(t *testing.T) {
+	s := newSnapshot(true)
+	fmt.Fprint(s, "discarded")
+	s.Rewind()
+	fmt.Fprint(s, "kept")
+	if got := fmt.Sprintf("%s %d", s.pieces, s.info.Bytes); got != "[kept] 4" || s.sum() != hashOf([]byte("kept")) {
+		t.Errorf("the snapshot has %s, and the hash %s", got, s.sum())
+	}
+}
+
+// A reply that is too large for one entry still reaches the program that asks, but only as a whole.
+func TestLargeReplies(t *testing.T) {
+	f := &machineCopy{}
+	long := strings.Repeat("x", maxAskBytes)
+	for _, row := range []struct{ sent, want reply }{
+		{reply{Answer: []byte(long)}, reply{Answer: []byte(long)}},
+		{reply{Error: long}, reply{Error: long[:1000]}},
+	} {
+		a := &answers{got: map[string][]byte{}}
+		writes, err := f.replyWrites("k", row.sent)
+		var got *reply
+		for _, w := range slices.Backward(writes) {
+			if got != nil || err != nil || len(w.Value) > maxAskBytes {
+				t.Fatalf("an early reply, a write of %d bytes, or %v", len(w.Value), err)
+			}
+			a.Set([]byte(w.Key), w.Value, 1, false)
+			got, err = a.reply("k")
+		}
+		if got == nil || !reflect.DeepEqual(*got, row.want) {
+			t.Errorf("got %.50v, %v", got, err)
+		}
+	}
+}
+
+type keyedByPointer string
+
+func (k *keyedByPointer) EvensongKeys() []string { return []string{string(*k)} }
+
+func TestHintsOfOperations(t *testing.T) {
+	want := update.HintOf("k")
+	if got := hintsOf(keyedByPointer("k")); string(got) != string(want[:]) {
+		t.Errorf("an operation whose pointer has keys has the hints %x, want %x", got, want)
+	}
+	if got := hintsOf[any]("k"); got != nil {
+		t.Errorf("an operation without keys has the hints %x", got)
+	}
+}
+
+// After a burst of entries, a queue keeps no large buffers.
+func TestQueueAfterBurst(t *testing.T) {
+	q := newQueue()
+	for i := range uint64(maxReused + 1) {
+		q.Set([]byte("k"), nil, i+1, false)
+	}
+	q.show(new(progress))
+	if n := len(q.take()); n <= maxReused {
+		t.Errorf("only %d entries have arrived", n)
+	}
+	q.stop(ErrStopped)
+	q.take()
+	if most := max(cap(q.fresh), cap(q.waiting), cap(q.taken)); most > maxReused {
+		t.Errorf("a buffer for %d entries stays", most)
+	}
+}
+
+// brittle is a state whose Freeze panics.
+type brittle struct{ Calls int }
+
+func (*brittle) Apply(Moment, int) int         { return 0 }
+func (*brittle) Restore(io.Reader) error       { return nil }
+func (*brittle) Freeze() func(io.Writer) error { panic("cannot freeze") }
+
+// A snapshot that cannot be written or restored must fail, so that it never replaces the log.
+func TestFailingSnapshots(t *testing.T) {
+	states := replayOf(t, func() *brittle { return &brittle{} }).states
+	for range 2 { // a failure does not leave the state frozen
+		write, err := states.freeze()
+		if err == nil {
+			err = write(io.Discard)
+		}
+		if !strings.Contains(fmt.Sprint(err), "cannot freeze") {
+			t.Errorf("a panic in Freeze gives %v", err)
+		}
+	}
+	states = replayOf(t, newDiary).states
+	truncated := &snapshot{pieces: [][]byte{[]byte("{")}}
+	if err := states.verify(truncated); !strings.Contains(fmt.Sprint(err), "restore a snapshot") {
+		t.Errorf("a truncated snapshot gives %v", err)
+	}
+	if err := states.compare(new(chan int), &snapshot{}); !strings.Contains(fmt.Sprint(err), "take a snapshot") {
+		t.Errorf("a restored state without JSON gives %v", err)
 	}
 }

@@ -575,3 +575,12 @@ func FuzzEnvelope(f *testing.F) {
 		}
 	})
 }
+
+// The name of the snapshot's object has a suffix, and must be valid too.
+func TestLongestMachineName(t *testing.T) {
+	name := strings.Repeat("x", update.MaxName-len(update.SnapshotSuffix))
+	fits, exceeds := machines.CheckMachineName(name), machines.CheckMachineName(name+"x")
+	if fits != nil || exceeds == nil {
+		t.Errorf("the longest name gives %v, and a longer one %v", fits, exceeds)
+	}
+}

@@ -38,3 +38,11 @@ func TestProgressAgainstList(t *testing.T) {
 		}
 	}
 }
+
+func TestIdleProgressPassesAtOnce(t *testing.T) {
+	select {
+	case <-new(progress).pass():
+	default:
+		t.Error("a reader waits although no entry has arrived")
+	}
+}

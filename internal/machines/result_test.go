@@ -15,7 +15,9 @@ import (
 // oracle returns the value that an operation or a question names.
 type oracle struct{ Calls int }
 
-var oracleValues = map[string]any{"error": io.EOF, "number": 7, "cut": "caf\xc3", "func": struct{ f func() }{func() {}}}
+var oracleValues = map[string]any{
+	"error": io.EOF, "number": 7, "cut": "caf\xc3", "func": struct{ f func() }{func() {}}, "chan": make(chan int),
+}
 
 func (o *oracle) Apply(_ Moment, name string) any {
 	o.Calls++
@@ -30,9 +32,11 @@ func TestResultsKeepContent(t *testing.T) {
 		ctx := t.Context()
 		a, b := start(c, zero[oracle]), start(c, zero[oracle])
 		for _, o := range []*object[*oracle, string, any]{a, b, a} {
-			_, err := o.Do(ctx, "func")
-			if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), "it took effect") {
-				t.Error(err)
+			for _, name := range []string{"func", "chan"} {
+				_, err := o.Do(ctx, name)
+				if !errors.Is(err, ErrUnknown) || !strings.Contains(err.Error(), "it took effect") {
+					t.Error(err)
+				}
 			}
 			for name, want := range map[string]any{"error": io.EOF, "number": 7.0, "cut": "caf\xc3", "nil": nil} {
 				got, err := o.Do(ctx, name)
