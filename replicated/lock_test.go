@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
 
@@ -314,4 +315,22 @@ func TestLocksInFullData(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// TryLock leaves nothing unknown. If the daemons do not answer, it has not run its function.
+func TestTryLockWithoutAnswer(t *testing.T) {
+	for _, fault := range []func(*cluster){
+		func(c *cluster) { c.Daemons[0].Holds = []frame.NativeType{frame.NativeAnswer} },
+		func(c *cluster) { c.Outage = true },
+	} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			s := c.open()
+			must(t, second(s.Counter("n").Add(t.Context(), 1)))
+			c.Set(func() { fault(c) })
+			err := s.TryLock(t.Context(), "l", func(context.Context, Token) error { return errors.New("it has run") })
+			if !errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown) {
+				t.Error(err)
+			}
+		})
+	}
 }

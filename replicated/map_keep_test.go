@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -63,4 +64,40 @@ func TestUpdateWithLostQuestion(t *testing.T) {
 			}
 		})
 	}
+}
+
+// An update does not write an entry whose end the daemon has not told. It asks a busy daemon again.
+func TestUpdateWithRefusedQuestion(t *testing.T) {
+	for outcome, isRetried := range map[string]bool{`"busy"`: true, `"full"`: false} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			m := openInts(t, c.open(), "m")
+			must(t, m.PutTTL(t.Context(), "k", 1, time.Hour))
+			c.Set(func() {
+				c.Filter = func(f testwire.Frame) []testwire.Frame {
+					f.Body = bytes.ReplaceAll(f.Body, []byte(`"done"`), []byte(outcome))
+					return []testwire.Frame{f}
+				}
+			})
+			ctx, cancel := context.WithTimeout(t.Context(), askPause*5/2)
+			defer cancel()
+			err := incrementAll(ctx, m, new(atomic.Int64), "k")
+			n, _ := m.Get(t.Context(), "k")
+			if n != 1 || err == nil || errors.Is(err, context.DeadlineExceeded) != isRetried {
+				t.Errorf("%s: the entry is %d after %v", outcome, n, err)
+			}
+		})
+	}
+}
+
+// A transaction keeps the ends of all entries that it updates.
+func TestTransactKeepsSeveralEnds(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		m, ctx := openInts(t, c.open(), "m"), t.Context()
+		must(t, m.PutTTL(ctx, "a", 1, 2*time.Second), m.PutTTL(ctx, "b", 1, 2*time.Second))
+		must(t, incrementAll(ctx, m, new(atomic.Int64), "a", "b"))
+		time.Sleep(5 * time.Second)
+		if n := c.Len("m"); n != 0 {
+			t.Errorf("%d entries have lost their time to live", n)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -177,8 +178,13 @@ func TestTransactMistakes(t *testing.T) {
 			`put "f" into map "functions": json`:            func(tx *Tx) { functions.In(tx).Put("f", func() {}) },
 			`delete "" from map "m": the key "" is empty`:   func(tx *Tx) { m.In(tx).Delete("") },
 			`transaction: map "m" belongs to another space`: func(tx *Tx) { _, _ = elsewhere.In(tx).Get("a") },
-			`transaction: counter "": the name is empty`:    func(tx *Tx) { s.Counter("").In(tx).Add(1) },
-			`transaction: an object of another kind has`:    func(tx *Tx) { s.Counter("m").In(tx).Add(1) },
+			`counter "n" belongs to another space`:          func(tx *Tx) { elsewhere.space.Counter("n").In(tx).Add(1) },
+			`to replace the entry, call Delete before Put`: func(tx *Tx) {
+				_, _ = mapOf[string](t, s, "texts").In(tx).Get("x")
+				texts.In(tx).Put("x", 1)
+			},
+			`transaction: counter "": the name is empty`: func(tx *Tx) { s.Counter("").In(tx).Add(1) },
+			`transaction: an object of another kind has`: func(tx *Tx) { s.Counter("m").In(tx).Add(1) },
 			`transaction: it writes 1002 keys; use at most`: func(tx *Tx) {
 				for i := range 1001 {
 					m.In(tx).Put(fmt.Sprint(i), i)
@@ -460,3 +466,25 @@ func (l *logContents) Set(key, value []byte, _ uint64, _ bool) {
 }
 func (l *logContents) Show()      { l.shown = append(l.shown, l.taken...); l.taken = nil }
 func (l *logContents) Stop(error) {}
+
+// A large transaction reads its own writes, also with a codec whose values it cannot merge.
+func TestLargeRawTransaction(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		s, ctx := c.open(WithCodec(Raw{})), t.Context()
+		m := mapOf[string](t, s, "m")
+		must(t, m.Put(ctx, keys[0], "old"))
+		must(t, s.Transact(ctx, func(tx *Tx) error {
+			for _, key := range slices.Repeat(keys[:2*fewWrites], 2) {
+				text, _ := m.In(tx).Get(key)
+				m.In(tx).Put(key, text+"+")
+			}
+			return nil
+		}))
+		if all, err := m.All(ctx); all[keys[0]] != "old++" || all[keys[fewWrites+1]] != "++" || err != nil {
+			t.Error(all, err)
+		}
+		if n, err := s.DeleteMap(ctx, "m"); n != 2*fewWrites || err != nil {
+			t.Errorf("DeleteMap returns %d, %v", n, err)
+		}
+	})
+}

@@ -208,6 +208,8 @@ func TestMistakes(t *testing.T) {
 			t.Error(noRight)
 		}
 		functions := mapOf[func()](t, s, "functions")
+		raw := c.open(WithCodec(Raw{}))
+		must(t, mapOf[string](t, raw, "raw").Put(ctx, "k", "plain text"))
 		wantText(t, counterAsMap, `open map "visits": "visits" in the space "test" is a counter`)
 		wantText(t, mapAsCounter, `read counter "limits": "limits" in the space "test" is a map`)
 		for want, err := range map[string]error{
@@ -222,6 +224,10 @@ func TestMistakes(t *testing.T) {
 			`escaping and base64 enlarge a value in JSON`:  texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
 			`the encoded value has 10485761 bytes; use`:    texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
 			`put "us" into map "limits": context cancel`:   m.Put(ended, "us", limit{}),
+			`put "as" into map "limits": context cancel`:   m.PutAsync(ended, "as", limit{}),
+			`update "eu" in map "limits": change is nil`:   m.UpdateAsync(ctx, "eu", nil),
+			`not JSON with WithCodec(Raw{})`:               second(mapOf[string](t, s, "raw").Get(ctx, "k")),
+			`Raw takes a string or a []byte, not int`:      mapOf[int](t, raw, "raw").Put(ctx, "k", 1),
 		} {
 			if err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, ErrUnknown) {
 				t.Errorf("got %v, want %s", err, want)
@@ -240,6 +246,9 @@ func TestMistakes(t *testing.T) {
 		}
 		s.Close()
 		if err := m.Put(ctx, "us", limit{}); !errors.Is(err, client.ErrClosed) || errors.Is(err, ErrUnknown) {
+			t.Error(err)
+		}
+		if _, err := m.All(ctx); !errors.Is(err, client.ErrClosed) {
 			t.Error(err)
 		}
 		if v, err := m.Peek("eu"); v.PerSecond != 1 || err != nil {
@@ -583,4 +592,116 @@ func TestRoom(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Calls refuse an invalid name, and all of them fail after Close. Neither leaves an outcome unknown.
+func TestCallsRefuse(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		s, ctx := c.open(), t.Context()
+		for name, call := range map[string]func(name string) error{
+			"Counter.Get":      func(name string) error { return second(s.Counter(name).Get(ctx)) },
+			"DeleteMachine":    func(name string) error { return s.DeleteMachine(ctx, name) },
+			"ForceRemoveStore": func(name string) error { return s.ForceRemoveStore(ctx, name, "a") },
+			"HandOver":         func(name string) error { return s.HandOver(ctx, name, "a") },
+			"Split":            func(name string) error { return s.Split(ctx, name, nil) },
+			"Stores":           func(name string) error { return second(s.Stores(ctx, name)) },
+		} {
+			s = c.open()
+			wantText(t, call(""), "the name is empty")
+			must(t, s.Close())
+			if err := call("x"); !errors.Is(err, client.ErrClosed) || errors.Is(err, ErrUnknown) {
+				t.Errorf("%s returns %v after Close", name, err)
+			}
+		}
+	})
+}
+
+// A call that waits for a daemon ends with its context.
+func TestContextEndsWait(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		s := c.open()
+		m := openInts(t, s, "m")
+		increment := func(n int) (int, error) { return n + 1, nil }
+		must(t, m.PutTTL(t.Context(), "mortal", 1, time.Hour))
+		c.Set(func() { c.Daemons[0].Holds = []frame.NativeType{frame.NativeMessage} })
+		for name, call := range map[string]func(context.Context) error{
+			"Update": func(ctx context.Context) error { return second(m.Update(ctx, "mortal", increment)) },
+			"Flush": func(ctx context.Context) error {
+				must(t, m.UpdateAsync(t.Context(), "mortal", increment))
+				return s.Flush(ctx)
+			},
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			if err := call(ctx); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrUnknown) {
+				t.Errorf("%s returns %v", name, err)
+			}
+			cancel()
+		}
+		c.Lag(0, false)
+		must(t, s.Flush(t.Context()))
+		if n, err := m.Get(t.Context(), "mortal"); n != 2 || err != nil {
+			t.Errorf("got %d, %v; only the asynchronous update outlasts the wait", n, err)
+		}
+	})
+}
+
+// A watch yields no entry after its context has ended, or after Close.
+func TestEndedWatch(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		s := c.open()
+		m := openInts(t, s, "m")
+		must(t, m.Put(t.Context(), "a", 1), m.Put(t.Context(), "b", 2))
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		for e, err := range m.Watch(ctx) {
+			if cancel(); err == nil && e.Key != "a" {
+				t.Errorf("got %+v after the end of the context", e)
+			}
+		}
+		must(t, s.Close())
+		for e, err := range m.Watch(t.Context()) {
+			t.Errorf("got %+v, %v after Close", e, err)
+		}
+	})
+}
+
+// The status names a refusal by all daemons only if an operator must act.
+func TestAdviceAfterRefusal(t *testing.T) {
+	for err, isLasting := range map[error]bool{client.ErrAuth: true, client.ErrClosed: false} {
+		s := &Space{}
+		s.noteRefusal([]error{err})
+		if (s.status.Advice != "") != isLasting {
+			t.Errorf("%v gives the advice %q", err, s.status.Advice)
+		}
+	}
+}
+
+// If the daemon sends no reason, the error of an update still says what to do.
+func TestFailuresWithoutReason(t *testing.T) {
+	for outcome, want := range map[update.Outcome]string{
+		update.Frozen: "use another name", update.Invalid: "at most 1000 bytes; raise its max-message",
+	} {
+		op := &operation{exceeded: 1000}
+		op.answer.outcome = outcome
+		wantText(t, op.failure(), want)
+	}
+}
+
+// An update that waits for its turn behind another one ends with its context, and has no effect.
+func TestContextEndsTurn(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		m := openInts(t, c.open(), "m")
+		must(t, m.UpdateAsync(t.Context(), "k", func(n int) (int, error) {
+			time.Sleep(50 * time.Millisecond)
+			return n + 1, nil
+		}))
+		synctest.Wait()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
+		defer cancel()
+		_, err := m.Update(ctx, "k", func(n int) (int, error) { return n + 10, nil })
+		must(t, m.space.Flush(t.Context()))
+		if n, _ := m.Peek("k"); n != 1 || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the entry is %d after %v", n, err)
+		}
+	})
 }

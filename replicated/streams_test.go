@@ -15,10 +15,12 @@ func TestListenTCP(t *testing.T) {
 	plain, err := ListenTCP("127.0.0.1:0", "")
 	must(t, err)
 	defer plain.Close()
+	_, err = ListenTCP(plain.Addr().String(), "")
+	wantText(t, err, plain.Addr().String())
 	conn, err := named.Dial(t.Context(), plain.Addr().String())
 	must(t, err)
 	must(t, conn.Close())
-	if named.Addr().String() != "db1.test:4900" {
+	if named.Addr().String() != "db1.test:4900" || named.Addr().Network() != "tcp" {
 		t.Errorf("the address is %v", named.Addr())
 	}
 }
