@@ -141,8 +141,10 @@ func TestDialerGetsHostNames(t *testing.T) {
 	}
 	dns := useSlowDNS(t)
 	var ds []*Daemon
-	for i, cfg := range all {
-		d := startOn(t.Context(), t, testrig.OnSockets(t), cfg, dns)
+	for _, cfg := range all {
+		ds = append(ds, startOn(t.Context(), t, testrig.OnSockets(t), cfg, dns))
+	}
+	for i, d := range ds {
 		step := func(ctx context.Context) error { return d.AddVoter(ctx, d.Name()) }
 		if i == 0 {
 			step = d.Bootstrap
@@ -150,7 +152,6 @@ func TestDialerGetsHostNames(t *testing.T) {
 		if err := step(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		ds = append(ds, d)
 	}
 	var ends [2]Streams
 	for i := range ends {

@@ -110,7 +110,7 @@ func (m *Machine) unreached(now time.Duration) netip.AddrPort {
 func (m *Machine) awaitedAddrs(now time.Duration) []netip.AddrPort {
 	var addrs []netip.AddrPort
 	if m.cfg.Dials {
-		addrs = slices.Clone(m.cfg.Peers)
+		addrs = slices.Clone(m.gate.WantedPeers())
 		for _, v := range m.gate.SoughtVoters() {
 			addrs = append(addrs, v.Addr)
 		}

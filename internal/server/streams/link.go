@@ -3,7 +3,6 @@
 package streams
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -38,6 +37,7 @@ type link struct {
 	cancel context.CancelFunc
 	wanted chan struct{} // capacity for one: datagrams wait for a dial
 	stream atomic.Pointer[outbound]
+	byName atomic.Bool // the next dial uses the host name, because that of the address has failed
 
 	suspected chan struct{} // capacity for one: a trial is due
 
@@ -51,8 +51,6 @@ type link struct {
 	state   State
 	abort   context.CancelCauseFunc // ends the present attempt, or its stream
 	next    successor
-	host    string    // of the daemon at this address; empty: it is unknown
-	byName  bool      // the next dial uses host, because that of the address has failed
 	ripeAt  time.Time // when the stream has had the time for a first contact
 }
 
@@ -146,10 +144,13 @@ func (k *link) serve() {
 		k.abort = abort
 		isLimited := k.state.IsLimited
 		k.mu.Unlock()
+		isDetour := !isKey(k.to) && k.hostToDial() != ""
 		out, failure := k.dial(ctx, isLimited, attempts > quickDials)
-		report(failure)
+		if failure == nil || !isDetour {
+			report(failure)
+		}
 		if failure != nil && (failure.Fault != FaultRefused || attempts >= quickDials) {
-			k.switchWay()
+			k.byName.Store(!isDetour)
 		}
 		if out != nil && !out.isNamed && k.t.cfg.Reached != nil {
 			k.t.cfg.Reached(k.to, k.announced())
@@ -169,20 +170,10 @@ func (k *link) serve() {
 	}
 }
 
-// switchWay lets the next dial use the host name in place of the address, or the other way round (JOIN-12).
-func (k *link) switchWay() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.byName = !k.byName
-}
-
-// hostToDial returns the host name for the next dial, or nothing for the address.
+// hostToDial returns the host name for the next dial, or nothing for the address (JOIN-12).
 func (k *link) hostToDial() string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.host = cmp.Or(k.t.port.HostAt(k.to), k.host)
-	if k.byName || isKey(k.to) {
-		return k.host
+	if k.byName.Load() || isKey(k.to) {
+		return k.t.port.HostAt(k.to)
 	}
 	return ""
 }

@@ -30,10 +30,11 @@ func isKey(a netip.AddrPort) bool { return packet.HostKeys.Contains(a.Addr()) }
 var (
 	errUnknownKey = &Error{FaultUnreachable, errors.New("the host name of that daemon is not known yet")}
 	errOtherHost  = &Error{FaultUnreachable, errors.New("another daemon answers at that host name")}
+	errMoved      = &Error{FaultUnreachable, errors.New("the daemon has moved to another address")}
 )
 
 // names has the host names of other daemons, by key or by announced address. At maxLinks entries, a new one replaces any
-// other. A link keeps its own.
+// other, and the next hello or roster brings that back.
 type names struct {
 	mu     sync.Mutex
 	byAddr map[netip.AddrPort]string
@@ -57,6 +58,12 @@ func (n *names) add(a netip.AddrPort, host string) {
 		delete(n.byAddr, other)
 	}
 	n.byAddr[index(a)] = host
+}
+
+func (n *names) forget(a netip.AddrPort) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.byAddr, index(a))
 }
 
 // HostAt returns the host name for a key or an announced address, or nothing.

@@ -211,14 +211,18 @@ func (p *Port) connect(
 		h.host = "" // the previous release closes a connection whose hello has a host name
 		c, a, failure = p.exchange(ctx, dial, cmp.Or(host, to.String()), h)
 	}
-	isOther := (a.isNamed && a.host != host) || (!isKey(to) && a.from != to)
 	switch {
 	case failure == errSelf && a.from == to:
 		failure = errOwnAddress
-	case failure == nil && host != "" && isOther:
+	case failure != nil:
+	case host != "" && a.isNamed && a.host != host:
 		failure = errOtherHost
 		c.fail(failure)
-	case failure == nil && a.host != "":
+	case host != "" && !isKey(to) && a.from != to:
+		p.names.forget(to)
+		failure = errMoved
+		c.fail(failure)
+	case a.host != "":
 		c.isNamed, a.from = true, to // its announced address may not be its source, which the answer to a call shows
 	}
 	if failure != nil {

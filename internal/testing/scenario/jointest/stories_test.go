@@ -138,10 +138,34 @@ func TestJoinThroughBalancer(t *testing.T) {
 		x.env = map[string]string{"JOIN": "true"}
 		x.pods[0].start()
 		x.pods[0].must(x.pods[0].bootstrap(false))
-		x.env["JOIN"], x.turn = balancer, 0
+		x.env["JOIN"] = balancer
+		x.hide("kv-0")
 		x.pods[1].start()
 		x.pods[2].start()
+		time.Sleep(meetTime)
+		x.hide()
 		x.await("EMPTY", 10*time.Second, x.pods...)
+	})
+}
+
+// A new installation gets two addresses of another one, whose DNS is stale. Its members are each other's peers.
+func TestEmptyMembersIgnoreNeighbor(t *testing.T) {
+	story(t, udp, func(y *site) {
+		y.found(3)
+		x := newSite(y.Scenario, "new", "new", udp)
+		for i, p := range x.grow(3) {
+			p.stop()
+			if i > 0 {
+				y.pods[i].stop()
+				p.host = y.pods[i].host
+				p.publish()
+			}
+		}
+		x.pods[1].start()
+		x.pods[2].start()
+		x.stays("EMPTY", "the installations are apart", meetTime, func() bool {
+			return x.pods[1].members() < 3 && x.pods[1].family() == 0
+		})
 	})
 }
 
