@@ -30,7 +30,7 @@ const meetTime = 3 * time.Second
 //	MERGE    a member with data keeps that of its installation, and shares no ring with other data
 //	EXCLUDE  members that run undisturbed stay in one ring, and no member with data loses its name
 //	EMPTY    an empty member whose join address is right takes the data of its installation
-//	MEET     a quorum whose names resolve commits within meetTime
+//	MEET     a quorum whose names resolve commits within meetTime, and the other members follow within that time
 //	SECOND   no data begins when all first voters lose their volumes beside later members
 type neighbors struct {
 	*scenario.Scenario
@@ -117,6 +117,9 @@ func (n *neighbors) swap(wipes bool) {
 		n.replaceStray()
 		return
 	}
+	hasQuorum := func(x *site) bool { return slices.ContainsFunc(x.pods, (*pod).commits) }
+	n.Require(n.Within(meetTime, func() bool { return hasQuorum(n.sites[0]) && hasQuorum(n.sites[1]) }), "MEET",
+		"an installation has no quorum after %v", meetTime)
 	for _, x := range n.sites {
 		x.await("MEET", meetTime, x.pods...)
 	}
