@@ -28,7 +28,7 @@ const meetTime = 3 * time.Second
 // neighbors are two installations that swap addresses under stale DNS. The rules are:
 //
 //	MERGE    a member with data keeps that of its installation, and shares no ring with other data
-//	EXCLUDE  members that run undisturbed stay in one ring, and no member with data loses its name
+//	EXCLUDE  a quorum that runs undisturbed stays in one ring, and no member with data loses its name
 //	EMPTY    an empty member whose join address is right takes the data of its installation
 //	MEET     a quorum whose names resolve commits within meetTime, and the other members follow within that time
 //	SECOND   no data begins when all first voters lose their volumes beside later members
@@ -41,8 +41,14 @@ type neighbors struct {
 
 func (n *neighbors) pods() []*pod { return slices.Concat(n.sites[0].pods, n.sites[1].pods) }
 
-// watch checks the rules for some time. The calm pods of each site must stay together.
+// watch checks the rules for some time. The calm pods of a site must stay together if they are a quorum. Otherwise one
+// of them may leave the others for a quorum with pods that only it has found so far.
 func (n *neighbors) watch(d time.Duration, calm []*pod) {
+	count := map[*site]int{}
+	for _, p := range calm {
+		count[p.site]++
+	}
+	calm = slices.DeleteFunc(slices.Clone(calm), func(p *pod) bool { return 2*count[p.site] < len(p.pods) })
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		rings, runs, holds := map[*pod]evs.Configuration{}, map[evs.Incarnation]*pod{}, map[*pod]*site{}
 		for _, p := range n.pods() {
