@@ -23,23 +23,27 @@ var (
 	ErrLastCopy = replicated.ErrLastCopy
 	// ErrNothingToRecover is the error of [Daemon.Recover] while a majority of the voters has the data.
 	ErrNothingToRecover = replica.ErrCommits
-	// ErrExists is the error of [Daemon.Bootstrap] if a connected member has data.
+	// ErrExists is the error of [Daemon.Bootstrap] if a connected member has data, or a cluster has this voter.
 	ErrExists = replica.ErrExists
 	// ErrSilentPeers is the error of [Daemon.Bootstrap] while a configured peer is not connected.
 	ErrSilentPeers = node.ErrSilentPeers
 )
 
 // Bootstrap creates the empty data of a new cluster whose members have [Config.Join]. This member becomes the only
-// voter: add the others with [Daemon.AddVoter]. Bootstrap returns when the member accepts updates.
+// voter: add the others with [Daemon.AddVoter]. Bootstrap returns when the member accepts updates. With
+// [Config.FirstVoters], a cluster needs no such call.
 //
 // Call it once, at one member, and only at an operator's request. Do not call it at each start: a member that has lost
-// its disk would create a second cluster. If a connected member has data, the error is [ErrExists]. While a configured
-// peer is not connected, it is [ErrSilentPeers], because that peer may have data. During the first 5 s after the start,
-// Bootstrap waits for other members, unless all peers have answered. A member without peers waits too, so that a former
-// cluster can find it, unless [Config.Bind] has port 0.
+// its disk could create a second cluster. If a connected member has data, or while a cluster calls this member as its
+// voter, the error is [ErrExists]. While a configured peer is not connected, it is [ErrSilentPeers], because that peer
+// may have data.
+//
+// Bootstrap waits until 5 s after the start, so that a former cluster can find this member. It does not wait if the
+// member has no [Config.AdvertiseHost] and has met all its peers, or if it has no peers and [Config.Bind] has port 0.
 func (d *Daemon) Bootstrap(ctx context.Context) error { return d.bootstrap(ctx, api.Bootstrap{}, "") }
 
 // ForceBootstrap is [Daemon.Bootstrap] for a cluster whose other members do not run yet. It ignores silent peers.
+// It still waits during the first 5 s after the start, and still fails with [ErrExists].
 func (d *Daemon) ForceBootstrap(ctx context.Context) error {
 	return d.bootstrap(ctx, api.Bootstrap{Force: true}, "forced")
 }
@@ -67,6 +71,8 @@ func (d *Daemon) Voters(ctx context.Context) ([]Voter, error) {
 // AddVoter returns when the new voter has the daemons' data, and its running stores of disk machines have theirs. It
 // waits for that and for a majority as long as ctx lasts, but only 5 s for a daemon that is not connected. For a daemon
 // that is a voter already, it only waits. If ctx ends, the change can still take effect: repeat the call.
+//
+// A member that adds itself at each start undoes its removal when it restarts.
 //
 // Without [Config.Join], add the name to [Config.Voters] of each member afterwards, for its next start.
 func (d *Daemon) AddVoter(ctx context.Context, name string) error {

@@ -20,12 +20,13 @@ func dataBootstrap() *cobra.Command {
 	var b api.Bootstrap
 	cmd := &cobra.Command{
 		Use:   "bootstrap",
-		Short: "Bootstrap a new cluster whose daemons run with --join true",
-		Long: `Bootstrap a new cluster whose daemons run with --join true. Run the command once, at one
+		Short: "Bootstrap a new cluster whose daemons run with --join",
+		Long: `Bootstrap a new cluster whose daemons run with --join, but without --first-voters. Run the command once, at one
 daemon. That daemon becomes the only voter. Add the others with "evensong data voters add".
 
-The command refuses if a connected daemon has data. It also refuses while a configured peer is not connected, because
-that peer may have data. During the first 5 s after its start, the daemon waits for other daemons.
+The command refuses if a connected daemon has data, or while a cluster calls this daemon as its voter. It also refuses
+while a configured peer is not connected, because that peer may have data. During the first 5 s after its start, the
+daemon waits for other daemons.
 
 ` + reachHelp + `
 

@@ -17,8 +17,9 @@ import (
 )
 
 // Bootstrap implements admin.Daemon. It returns when the daemon accepts updates. During the searchTime after its start,
-// the daemon waits for other daemons, unless all its peers have answered. That includes a daemon without peers: it may
-// have lost its disk, and its former cluster finds it at its address or by multicast.
+// the daemon waits, also with Force: it may have lost its disk, and its former cluster finds it by its host name, at
+// its address or by multicast. A daemon without a host name that has met all its peers does not wait. The error is
+// replica.ErrExists while a cluster calls this daemon as its voter (JOIN-8).
 func (c *Control) Bootstrap(ctx context.Context, b api.Bootstrap) (api.Done, error) {
 	me := c.host.Config().Name
 	udp := c.host.Config().Transport
