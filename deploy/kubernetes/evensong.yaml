@@ -13,7 +13,7 @@ spec:
     - {name: clients, port: 4803, targetPort: clients}
     - {name: etcd, port: 2379, targetPort: etcd} # closed until the pods get EVENSONG_ETCD_LISTEN
 ---
-# One name for the addresses of all daemons.
+# One name for the addresses of all daemons, and a name for each pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -77,8 +77,12 @@ spec:
             # Pods with different cluster names ignore each other. If your pods run without a name, read
             # docs/upgrade.md before you apply this.
             - {name: EVENSONG_CLUSTER, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
-            - {name: EVENSONG_PEER, value: evensong-peers}
-            - {name: EVENSONG_DATA_VOTERS, value: "evensong-0,evensong-1,evensong-2"} # the names of the pods
+            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+            - {name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: EVENSONG_ADVERTISE, value: "$(POD_NAME).evensong-peers.$(POD_NAMESPACE).svc"}
+            - {name: EVENSONG_JOIN, value: evensong-peers}
+            # These pods create the data if no cluster exists. Keep the list when you scale.
+            - {name: EVENSONG_FIRST_VOTERS, value: "evensong-0,evensong-1,evensong-2"}
             - {name: EVENSONG_CLUSTER_KEY_FILE, value: /etc/evensong/secret/cluster.key}
             # Programs in other pods need a password for replicated data, and none for groups.
             - {name: EVENSONG_ALLOWED_AUTH, value: "NULL,PWORD"}

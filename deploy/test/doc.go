@@ -13,5 +13,6 @@
 //   - Each pod gets an empty volume as soon as the probe allows. No update may be lost. After a change, test this with
 //     100 MB of data and ten rounds: set EVENSONG_PODS_MB=100 and EVENSONG_PODS_ROUNDS=10.
 //   - All pods restart at once, with new addresses, outdated DNS answers and one empty volume. The data must stay.
+//   - Running pods switch from a list of voters to one template, and back.
 //   - Pods use mutual TLS as the manual says: from the start, after a renewal, and after a switch from UDP.
 package test

@@ -113,6 +113,24 @@ func (m *manifest) port(name intstr.IntOrString) core.ContainerPort {
 
 func (m *manifest) podName(i int) string { return fmt.Sprint(m.set.Name, "-", i) }
 
+// namespace is that of all objects.
+const namespace = "shop"
+
+// environment returns the variables of a pod. As in Kubernetes, $(NAME) stands for an earlier variable.
+func (m *manifest) environment(i int) (env []string) {
+	fields := map[string]string{"metadata.name": m.podName(i), "metadata.namespace": namespace}
+	var earlier []string
+	for _, e := range m.container().Env {
+		value := strings.NewReplacer(earlier...).Replace(e.Value)
+		if e.ValueFrom != nil {
+			value = fields[e.ValueFrom.FieldRef.FieldPath]
+		}
+		earlier = append(earlier, "$("+e.Name+")", value)
+		env = append(env, e.Name+"="+value)
+	}
+	return env
+}
+
 // problems returns the references between the objects that are wrong, and the protections that are missing.
 func (m *manifest) problems() (out []string) {
 	need := func(ok bool, what string) {
@@ -149,8 +167,12 @@ func (m *manifest) problems() (out []string) {
 	for i := range int(*m.set.Spec.Replicas) {
 		pods = append(pods, m.podName(i))
 	}
-	voters := core.EnvVar{Name: "EVENSONG_DATA_VOTERS", Value: strings.Join(pods, ",")}
+	voters := core.EnvVar{Name: "EVENSONG_FIRST_VOTERS", Value: strings.Join(pods, ",")}
 	need(slices.Contains(c.Env, voters), "the voters are not the pods")
+	need(slices.Contains(c.Env, core.EnvVar{Name: "EVENSONG_JOIN", Value: m.peers.Name}) &&
+		m.peers.Spec.PublishNotReadyAddresses, "the join address does not resolve to all pods")
+	need(slices.Contains(m.environment(0), "EVENSONG_ADVERTISE="+m.podName(0)+"."+m.peers.Name+"."+namespace+".svc"),
+		"a pod does not advertise its own name")
 	need(m.set.Spec.ServiceName == m.peers.Name, "the StatefulSet names another Service")
 	need(2*m.budget.Spec.MaxUnavailable.IntValue() < len(pods), "the budget does not keep a majority")
 	for _, value := range m.secret.StringData {
@@ -173,6 +195,8 @@ func TestManifest(t *testing.T) {
 		{"replicas: 3", "replicas: 3\n  replicas: 3", "already set"},
 		{"replicas: 3", "replicas: 2", "voters"},
 		{"name: evensong\n  ports", "name: other\n  ports", "selector"},
+		{"publishNotReadyAddresses: true", "publishNotReadyAddresses: false", "join address"},
+		{"name: POD_NAME,", "name: POD,", "advertise"},
 		{"port: admin", "port: http", "probe"},
 		{"{name: run,", "{name: ran,", "mount"},
 		{`tokens: ""`, `tokens: "0123456789abcdef"`, "public"},

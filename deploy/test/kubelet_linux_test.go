@@ -22,7 +22,7 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-const domain = "shop.svc.cluster.local"
+const domain = namespace + ".svc.cluster.local"
 
 // cluster plays the parts of Kubernetes that the manifest relies on.
 type cluster struct {
@@ -97,12 +97,7 @@ func (k *cluster) start(i int) {
 		group = int(*rights.FSGroup)
 		s.Groups = []int{group}
 	}
-	for _, e := range c.Env {
-		if e.ValueFrom != nil && e.ValueFrom.FieldRef.FieldPath == "metadata.namespace" {
-			e.Value, _, _ = strings.Cut(domain, ".")
-		}
-		s.Env = append(s.Env, e.Name+"="+e.Value)
-	}
+	s.Env = append(s.Env, k.environment(i)...)
 	for _, m := range c.VolumeMounts {
 		s.Mounts = append(s.Mounts, mount{k.volume(m.Name, s.Hostname, group), m.MountPath, m.ReadOnly})
 	}
@@ -195,9 +190,21 @@ func (k *cluster) setPod(i int, pod *container, ready bool) {
 	k.publish()
 }
 
+// publish updates the names of the headless Service and of its pods.
 func (k *cluster) publish() {
-	if !k.stale {
-		k.net.publish(k.peers.Name+"."+domain, k.endpoints(k.peers))
+	if k.stale {
+		return
+	}
+	service, addrs := k.peers.Name+"."+domain, k.endpoints(k.peers)
+	k.net.publish(service, addrs)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for i, pod := range k.pods {
+		var own []string
+		if pod != nil && slices.Contains(addrs, pod.addr) {
+			own = []string{pod.addr}
+		}
+		k.net.publish(k.podName(i)+"."+service, own)
 	}
 }
 

@@ -184,6 +184,22 @@ func TestNameForRunningPods(t *testing.T) {
 	}
 }
 
+// One rolling update takes pods from a list of voters to the template, and another one takes them back.
+func TestSwitchToTemplate(t *testing.T) {
+	t.Parallel()
+	k := newCluster(t, "EVENSONG_JOIN", "EVENSONG_PEER", "EVENSONG_FIRST_VOTERS", "EVENSONG_DATA_VOTERS",
+		"- {name: EVENSONG_ADVERTISE,", "#")
+	listed := k.set
+	k.startAll()
+	k.pods[0].shows("evensong kv put limits/eu 100", 0)
+	k.apply(read(t, "../kubernetes/evensong.yaml"))
+	k.roll()
+	k.pods[0].shows("evensong data voters -o json", 0, "evensong-2.evensong-peers.shop.svc:4803")
+	k.set = listed
+	k.roll()
+	k.pods[0].shows("evensong kv get limits/eu", 0, "100")
+}
+
 // An operator uses "kubectl exec -t" in a StatefulSet with a long name and a fourth pod, which is no voter.
 func TestCommandsInPod(t *testing.T) {
 	t.Parallel()
