@@ -37,3 +37,14 @@ func TestJoin(t *testing.T) {
 		}
 	}
 }
+
+func TestLongNamesOfFirstVoters(t *testing.T) {
+	const long = "production-evensong-1"
+	c, err := Assemble(nil, flags(t, "--join", "all.kv", "--first-voters", "a,b,"+long), env(nil), hostAlpha)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := c.LongNames()[ShortName(long)]; got != long {
+		t.Errorf("got %q, want %q", got, long)
+	}
+}

@@ -177,7 +177,7 @@ func (c *Config) LongNames() map[string]string {
 			names[d.Name] = d.LongName
 		}
 	}
-	for _, long := range c.givenVoters() {
+	for _, long := range slices.Concat(c.givenVoters(), c.Data.FirstVoters) {
 		if short := ShortName(long); short != long {
 			names[short] = long
 		}
