@@ -43,8 +43,11 @@ func (g *Gate) SoughtVoters() (sought []VoterAddr) {
 		return nil
 	}
 	for _, v := range g.knownVoters.Addrs {
-		hasAnswered := func(s int) bool { return g.table.Rows[s].ID.Name == v.Name && g.table.Rows[s].Answered }
-		getsProbes := slices.Contains(g.cfg.Peers, v.Addr) || slices.ContainsFunc(g.table.Order, hasAnswered)
+		isTarget := func(s int) bool {
+			r := g.table.Rows[s]
+			return r.ID.Name == v.Name && r.Usable() && r.IsTrusted()
+		}
+		getsProbes := slices.Contains(g.cfg.Peers, v.Addr) || slices.ContainsFunc(g.table.Order, isTarget)
 		if g.member(v.Name) == nil && (g.isGuarded() || !getsProbes) {
 			sought = append(sought, v)
 		}
@@ -70,27 +73,36 @@ func (g *Gate) CallTo(v VoterAddr) []byte {
 	return packet.AppendRoster(make([]byte, packet.HeaderSize), &p)
 }
 
-// takeCall reports whether this daemon answers a call. It also notes that a cluster has it as a voter.
-func (g *Gate) takeCall(now time.Duration, p *packet.Roster) bool {
+// takeCall reports whether this daemon answers a call. An empty member without peers can find its cluster in no other
+// way. takeCall also notes that a cluster has this daemon as a voter.
+func (g *Gate) takeCall(now time.Duration, from netip.AddrPort, p *packet.Roster) bool {
 	if p.Seeks != g.cfg.Me.Name {
 		return p.Seeks == ""
 	}
 	theirs := ancestryOf(p)
 	hasMyHost := p.SeeksHost != "" && p.SeeksHost == g.cfg.Host
 	if p.Family != 0 && theirs.Origin != 0 && (hasMyHost || p.SeeksHost == "" || g.cfg.Host == "") {
-		g.soughtAt = now
+		g.seeker, g.soughtAt = Stranger{p.Name, from}, now
 	}
-	return hasMyHost || g.hasFamily(p.Family) || (p.IsLong && g.hasOrigin() && theirs.Origin == g.knownVoters.Origin)
+	isRelated := p.IsLong && g.hasOrigin() && theirs.Origin == g.knownVoters.Origin
+	takesAny := g.family == 0 && g.cfg.Join && g.cfg.PeerDigest == 0 && (p.SeeksHost == "" || g.cfg.Host == "")
+	return hasMyHost || g.hasFamily(p.Family) || isRelated || takesAny
 }
 
-// IsSought reports whether a daemon outside my configuration has data with this one as a voter, and has said so within
-// some time (JOIN-7, JOIN-8).
-func (g *Gate) IsSought(now, within time.Duration) bool {
+// Seeker returns a daemon outside my configuration whose data has this one as a voter, and that has said so within some
+// time (JOIN-7, JOIN-8). Its name is empty if there is none.
+func (g *Gate) Seeker(now, within time.Duration) Stranger {
+	if now-g.soughtAt < within {
+		return g.seeker
+	}
 	me := packet.HashName(g.cfg.Me.Name)
-	return now-g.soughtAt < within || slices.ContainsFunc(g.contacts, func(c *contact) bool {
+	for _, c := range g.contacts {
 		hasData := c.roster.Family != 0 && ancestryOf(&c.roster).Origin != 0
-		return hasData && now-c.spokeAt < within && !g.isMember(c) && slices.Contains(c.roster.Stored, me)
-	})
+		if hasData && now-c.spokeAt < within && !g.isMember(c) && slices.Contains(c.roster.Stored, me) {
+			return Stranger{c.id.Name, c.addr}
+		}
+	}
+	return Stranger{}
 }
 
 // SourceOf returns the source of the daemon that has last answered at a peer's address (JOIN-5).
@@ -126,14 +138,16 @@ func (g *Gate) IsSource(now time.Duration, a netip.AddrPort) bool {
 	return c != nil && g.isRecent(now, c)
 }
 
-// maybeMarkFound lets Joins and probes go to an admitted contact, if they would not go there otherwise.
+// maybeMarkFound lets Joins and probes go to an admitted contact that is a sought voter. Under JOIN-2, they go to each
+// admitted contact.
 func (g *Gate) maybeMarkFound(now time.Duration, c *contact, host Host) {
 	if c.isFound || !c.answered || !g.table.Lists(c.id.Name) || g.isUnlisted(c) {
 		return
 	}
 	isSought := func(v VoterAddr) bool { return v.Name == c.id.Name }
-	isVoter := g.hasFamily(c.roster.Family) || (c.roster.Host != "" && c.roster.Host == g.HostOf(c.id.Name))
-	c.isFound = g.isGuarded() || (isVoter && slices.ContainsFunc(g.SoughtVoters(), isSought))
+	hasItsHost := c.roster.Host != "" && c.roster.Host == g.HostOf(c.id.Name)
+	mayBeVoter := g.hasFamily(c.roster.Family) || c.roster.Family == 0 || hasItsHost
+	c.isFound = g.isGuarded() || (mayBeVoter && slices.ContainsFunc(g.SoughtVoters(), isSought))
 	if r := g.table.Lookup(c.id.Inc); c.isFound && host.IsEstablished() && (r == nil || !g.table.Within(now, r)) {
 		host.Announce(now)
 	}

@@ -70,7 +70,8 @@ type Gate struct {
 	isUnsaved     bool         // knownVoters have changed since TakeKnownVoters
 
 	resolved map[string][]netip.AddrPort // by the host name of an absent voter (calls.go)
-	soughtAt time.Duration               // when a daemon with data last called this one as its voter
+	seeker   Stranger                    // the last daemon with data that has called this one as its voter
+	soughtAt time.Duration               // when it has done so
 }
 
 // New returns a gate that remembers the voters from stable storage. It keeps the slices of cfg.

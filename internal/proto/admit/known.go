@@ -50,13 +50,18 @@ type Data struct {
 // restore takes the stored voters, without the parts that belong to other settings.
 func (g *Gate) restore(stored KnownVoters) {
 	g.knownVoters = stored
-	isCopy := stored.Host != "" && g.cfg.Host != "" && stored.Host != g.cfg.Host
+	isCopy := g.isCopy(&stored)
 	if isCopy {
 		g.knownVoters.Hosts = nil
 	}
 	if isCopy || (g.cfg.PeerDigest != 0 && stored.Peers != g.cfg.PeerDigest) {
 		g.knownVoters.Addrs, g.suspended = nil, &stored
 	}
+}
+
+// isCopy reports whether a daemon with another host name has stored the voters.
+func (g *Gate) isCopy(stored *KnownVoters) bool {
+	return stored.Host != "" && g.cfg.Host != "" && stored.Host != g.cfg.Host
 }
 
 // SetData tells the gate about the data, whose family or voters have changed. The gate keeps d.Voters.
@@ -68,6 +73,9 @@ func (g *Gate) SetData(now time.Duration, d Data) {
 		next := g.knownVoters
 		if next.Family != d.Family && !isSuccessor {
 			next, g.suspended = KnownVoters{}, nil // those were the voters of other data
+		}
+		if next.Family != d.Family && g.suspended != nil && g.isCopy(g.suspended) {
+			next.Origin = 0 // a recovered copy is another installation
 		}
 		if d.Commits && g.suspended != nil {
 			g.suspended, g.isUnsaved = nil, true

@@ -127,11 +127,19 @@ func (g *Gate) book() (book []packet.HostName) {
 	return book[:min(len(book), packet.MaxBook)]
 }
 
-// HeardHosts returns the host names in the books of the admitted daemons, which a dialer may need. Names repeat.
+// HeardHosts returns the host names in the books of the admitted daemons, except those of members. A dialer may need
+// them. Names repeat.
 func (g *Gate) HeardHosts(now time.Duration) (hosts []string) {
+	isMember := map[string]bool{}
+	for _, name := range g.table.NamesOf(g.table.Members) {
+		isMember[name] = true
+	}
 	for _, c := range g.contacts {
+		if !c.isAdmitted || !g.isRecent(now, c) {
+			continue
+		}
 		for _, e := range c.roster.Book {
-			if c.isAdmitted && g.isRecent(now, c) && g.member(e.Name) == nil {
+			if !isMember[e.Name] {
 				hosts = append(hosts, e.Host)
 			}
 		}

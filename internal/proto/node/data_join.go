@@ -4,19 +4,21 @@ package node
 
 import (
 	"cmp"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
 	"time"
 
+	"evensong/internal/proto/admit"
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/replica"
 )
 
-// A daemon with Config.Join never bootstraps by itself. While it is empty, it takes data only from a ring with one of
-// its configured peers. This file tells the replica about these peers, and the operator about replicas that abstain.
+// A daemon with Config.Join bootstraps only with Config.FirstVoters. While it is empty, it takes data only from a ring
+// with one of its configured peers. This file tells the replica about these peers, and the operator about replicas that abstain.
 
 // SearchTime is how long an empty daemon looks for data at other daemons before its start counts as the first one. It
 // is several times the period with which a cluster looks up the names of its absent voters.
@@ -26,8 +28,9 @@ const SearchTime = 5 * time.Second
 type joinWatch struct {
 	waiting, aside string // the last notes about replicas that wait or abstain
 
-	isSought bool          // a cluster has this daemon as a voter
-	mayBegin time.Duration // since when the conditions of JOIN-7 hold; zero: they do not
+	seeker   admit.Stranger            // a daemon whose data has this one as a voter; without a name: there is none
+	dialed   map[netip.AddrPort]string // see SetUnresolved
+	mayBegin time.Duration             // since when the conditions of JOIN-7 hold; zero: they do not
 }
 
 // peersIn finds the configured peers in a configuration, by their addresses or their names.
@@ -63,12 +66,12 @@ func (m *Machine) watchPeers(now time.Duration) {
 // offerFirstVoters lets the data begin with Config.FirstVoters, when JOIN-7 has held for the search time.
 func (m *Machine) offerFirstVoters(now time.Duration, conf *evs.Configuration) {
 	w := &m.data.join
-	w.isSought = m.cfg.Join && m.order.Gate().IsSought(now, SearchTime)
+	w.seeker = m.order.Gate().Seeker(now, SearchTime)
 	if !slices.Contains(m.cfg.FirstVoters, m.cfg.Me.Name) {
 		return
 	}
 	w.mayBegin = cmp.Or(w.mayBegin, max(now, 1))
-	if w.isSought || len(m.absentPeers(conf.Members))+len(m.absentFirstVoters(conf)) > 0 {
+	if w.seeker.Name != "" || len(m.absentPeers(conf.Members))+len(m.absentFirstVoters(conf)) > 0 {
 		w.mayBegin = 0
 	}
 	var offer []string
@@ -89,8 +92,8 @@ func (m *Machine) absentFirstVoters(conf *evs.Configuration) []string {
 	})
 }
 
-// HasMetPeers reports whether this daemon has peers, and a member at the very address of each. A daemon with a host name
-// has not, because a cluster can seek that name (JOIN-8).
+// HasMetPeers reports whether this daemon has peers, and a member at the very address of each. The result is false with
+// a host name, because a cluster beside the peers may seek that name (JOIN-8).
 func (m *Machine) HasMetPeers() bool {
 	addrs, names := m.otherPeers()
 	isBalanced := func(a netip.AddrPort) bool { return m.order.Gate().SourceOf(a) != a }
@@ -98,9 +101,10 @@ func (m *Machine) HasMetPeers() bool {
 		len(m.conf.Members) > 1 && !slices.ContainsFunc(addrs, isBalanced)
 }
 
-// SetUnresolved replaces Config.Unresolved, after a new look-up of the names.
-func (m *Machine) SetUnresolved(hosts []string) {
-	m.cfg.Unresolved = hosts
+// SetUnresolved replaces Config.Unresolved, after a new look-up of the names. dialed has the host names of the peers
+// that only a program's dialer knows, by their keys.
+func (m *Machine) SetUnresolved(hosts []string, dialed map[netip.AddrPort]string) {
+	m.cfg.Unresolved, m.data.join.dialed = hosts, dialed
 	m.order.Gate().SetHasUnresolved(len(hosts) > 0)
 }
 
@@ -129,7 +133,7 @@ func (m *Machine) absentPeers(members []evs.ProcID) []string {
 	}
 	silent := append(names, hosts...)
 	for _, a := range addrs {
-		silent = append(silent, a.String())
+		silent = append(silent, cmp.Or(m.data.join.dialed[a], a.String()))
 	}
 	return silent
 }
@@ -137,6 +141,11 @@ func (m *Machine) absentPeers(members []evs.ProcID) []string {
 // awaitsFirstData reports whether the daemon joins, and its ring has no data that it may take.
 func (m *Machine) awaitsFirstData() bool {
 	return m.cfg.Join && (m.replica.AwaitsPeer() || (m.replica.Undecided() && m.replica.AllBlank()))
+}
+
+// seekerText names a daemon that calls this one.
+func seekerText(s admit.Stranger) string {
+	return fmt.Sprintf("daemon %s at %v has data with this daemon as a voter", s.Name, s.Addr)
 }
 
 // joinText says which peers a daemon without data waits for.
@@ -148,9 +157,9 @@ func (m *Machine) joinText() advice.Text {
 		return advice.Textf("this daemon does not take the data of the connected daemons, because none of its peers "+
 			"has that data (silent peers: %s); if it is the right cluster, add one of its members to the peers",
 			cmp.Or(silent, "none"))
-	case m.data.join.isSought:
-		return advice.Textf("a cluster has this daemon as a voter, but none of its peers has that data (silent peers: "+
-			"%s); if it is the right cluster, add one of its members to the peers", cmp.Or(silent, "none"))
+	case m.data.join.seeker.Name != "":
+		return advice.Textf("%s, but no peer has that data (silent peers: %s); if it is the right cluster, add one "+
+			"of its members to the peers", seekerText(m.data.join.seeker), cmp.Or(silent, "none"))
 	case len(m.cfg.FirstVoters) > 0:
 		bootstrap = advice.Textf("If the cluster is new, its data begins %v after all peers and the first voters %s "+
 			"have answered", SearchTime, strings.Join(m.cfg.FirstVoters, ", "))

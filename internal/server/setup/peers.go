@@ -189,6 +189,7 @@ type finder struct {
 	reader   advice.Reader // of the log
 	next     chan *Peers   // peers of a new configuration, for run
 	areHints bool
+	isQuiet  bool // the daemon needs no peer, so a name that has gone is no fault
 	// keyOf, if not nil, returns the address for a host name that only the program's dialer knows.
 	keyOf func(host string) (key netip.AddrPort, isOwn bool)
 	found func() // run calls it after the first address of a host; may be nil
@@ -384,7 +385,7 @@ func (f *finder) find(ctx context.Context, now time.Time, except ...string) {
 			continue
 		}
 		if err != nil {
-			if n.isWarningDue(now) {
+			if !f.isQuiet && n.isWarningDue(now) {
 				f.log.Warn("peers: cannot resolve a host name; the daemon will try again", "peer", n.host,
 					"reason", err.Error(), "kept", len(n.found))
 			}
@@ -416,8 +417,8 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 	if slices.ContainsFunc(f.names, func(n *peerName) bool { return !n.sought }) {
 		wait, last = 0, time.Time{}
 	}
+	f.tellHosts(ctx)
 	for {
-		f.tellHosts(ctx)
 		var due <-chan time.Time
 		if len(f.names) > 0 || f.listed != nil {
 			due = time.After(wait)
@@ -428,12 +429,14 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 		case p := <-f.next:
 			f.take(p)
 			f.checkFixed()
+			f.tellHosts(ctx)
 			wait, backoff, last = 0, findFirst, time.Time{} // the configuration may have newer addresses
 			continue
 		case <-due:
 		}
 		if len(f.names) == 0 {
 			f.publish()
+			f.tellHosts(ctx)
 			wait = findAlone
 			continue
 		}
@@ -443,10 +446,9 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 			return
 		}
 		isMissing := !f.areHints && slices.ContainsFunc(f.names, func(n *peerName) bool { return len(n.found) == 0 })
+		f.isQuiet = f.areHints && !s.lacksData
 		switch age := time.Since(last); {
-		case f.areHints && !s.lacksData && !last.IsZero(): // the members need no peers
-			continue
-		case age >= findTogether, age >= backoff && (s.isAlone || isMissing):
+		case age >= findTogether, age >= backoff && !f.isQuiet && (s.isAlone || isMissing):
 			f.find(ctx, time.Now())
 			if !last.IsZero() {
 				backoff = min(2*backoff, findAlone)
@@ -464,6 +466,7 @@ func (f *finder) run(ctx context.Context, set func(context.Context, []netip.Addr
 			f.found()
 		}
 		f.publish()
+		f.tellHosts(ctx)
 	}
 }
 
@@ -472,9 +475,15 @@ func (d *Daemon) setPeers(ctx context.Context, peers []netip.AddrPort) (s search
 	var refused error
 	found := d.finder.targets()
 	unresolved := d.finder.unresolved()
+	dialed := map[netip.AddrPort]string{}
+	for _, n := range d.finder.names {
+		if n.isForDialer && len(n.found) > 0 {
+			dialed[n.found[0]] = n.host
+		}
+	}
 	err = d.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 		_, refused = m.SetPeers(now, peers, fx)
-		m.SetUnresolved(unresolved)
+		m.SetUnresolved(unresolved, dialed)
 		d.SetFound(found)
 		s.lacksData = host.LacksData(m) || len(m.Unlisted(now)) > 0
 		s.isAlone = host.Searching(m)

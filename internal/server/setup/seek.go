@@ -90,7 +90,7 @@ func (d *Daemon) resolveVoter(ctx context.Context, name string) {
 	_ = d.Change(ctx, func(m *node.Machine, _ time.Duration, _ *host.Effects) { m.SetResolved(name, found) })
 }
 
-// keyOf is finder.keyOf.
+// keyOf returns the address of a peer whose host name only the program's dialer knows, and whether it is this daemon.
 func (d *Daemon) keyOf(name string) (key netip.AddrPort, isOwn bool) {
-	return d.Port().Learn(name), name == d.cfg.Streams.Host
+	return d.Port().LearnShared(name), name == d.cfg.Streams.Host
 }

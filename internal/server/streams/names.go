@@ -25,6 +25,8 @@ func KeyOf(host string) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom16(ip), uint16(port))
 }
 
+func sharedKeyOf(host string) netip.AddrPort { return KeyOf("*." + host) }
+
 func isKey(a netip.AddrPort) bool { return packet.HostKeys.Contains(a.Addr()) }
 
 var (
@@ -76,6 +78,13 @@ func (p *Port) HostAt(a netip.AddrPort) string {
 // Learn lets the port dial the key of HOST:PORT, and returns that key.
 func (p *Port) Learn(host string) netip.AddrPort {
 	key := KeyOf(host)
+	p.names.add(key, host)
+	return key
+}
+
+// LearnShared is Learn for an address at which any daemon may answer. Its key is not that of a daemon.
+func (p *Port) LearnShared(host string) netip.AddrPort {
+	key := sharedKeyOf(host)
 	p.names.add(key, host)
 	return key
 }

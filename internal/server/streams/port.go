@@ -215,7 +215,7 @@ func (p *Port) connect(
 	case failure == errSelf && a.from == to:
 		failure = errOwnAddress
 	case failure != nil:
-	case host != "" && a.isNamed && a.host != host:
+	case host != "" && a.isNamed && a.host != host && to != sharedKeyOf(host):
 		failure = errOtherHost
 		c.fail(failure)
 	case host != "" && !isKey(to) && a.from != to:

@@ -33,6 +33,9 @@ const (
 // balancer is the address of a load balancer for TCP, which takes the members of a site in turn.
 const balancer = "10.9.9.9"
 
+// service is a name of that balancer, which only the dialer knows.
+const service = "service.tunnel"
+
 // A site is an installation, as a StatefulSet would run it. All sites have the same cluster name, key and daemons' names.
 type site struct {
 	*scenario.Scenario
@@ -102,7 +105,7 @@ func (x *site) hide(names ...string) {
 // route returns the IP address to which a dial leads.
 func (x *site) route(ctx context.Context, address string) (string, error) {
 	host, port, _ := net.SplitHostPort(address)
-	if host == balancer {
+	if host == balancer || host == service {
 		host = "all." + x.domain
 	} else if _, err := netip.ParseAddr(host); err == nil {
 		return address, nil
@@ -132,7 +135,10 @@ func (p *pod) start(changes ...string) {
 	p.Note("start %v at %s %q", p, p.host.Name, changes)
 	env := maps.Clone(p.env)
 	env["NAME"], env["CLUSTER"], env["STATE_DIR"], env["BIND"] = p.name, "kv", p.dir, p.host.Name
-	env["ADVERTISE"], env["UNIX_SOCKET"] = p.name+"."+p.domain, "none"
+	env["UNIX_SOCKET"] = "none"
+	if _, isSet := env["ADVERTISE"]; !isSet {
+		env["ADVERTISE"] = p.name + "." + p.domain
+	}
 	if p.transport != udp {
 		env["TRANSPORT"] = "tcp"
 	}

@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/admit"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testing/scenario"
@@ -86,6 +87,50 @@ func TestBootstrapOutlastsTheSearch(t *testing.T) {
 		x.Require(errors.Is(err, replica.ErrExists), "SECOND", "the bootstrap returns %v", err)
 		x.await("MEET", meetTime, x.pods...)
 		x.Require(a.claim() == "x", "SECOND", "the data is new")
+	})
+}
+
+// No member has a host name. A voter has said goodbye, and returns to its address without its volume and without peers.
+func TestBootstrapAtRememberedAddress(t *testing.T) {
+	story(t, udp, func(x *site) {
+		x.env = map[string]string{"JOIN": "true", "ADVERTISE": ""}
+		a := x.grow(1)[0]
+		a.must(a.bootstrap(false))
+		x.env["JOIN"] = a.host.Name
+		for _, p := range x.grow(2) {
+			p.vote()
+		}
+		b := x.pods[1]
+		b.daemon.Leave()
+		<-b.daemon.Done()
+		b.dir = x.T.TempDir()
+		b.start("JOIN=true")
+		err := b.bootstrap(true)
+		x.Require(errors.Is(err, replica.ErrExists), "SECOND", "the bootstrap returns %v", err)
+		x.await("MEET", meetTime, x.pods...)
+	})
+}
+
+func TestJoinAtNameOfTheDialer(t *testing.T) {
+	story(t, tunnel, func(x *site) {
+		x.foundAtFirst()
+		x.env["JOIN"] = service
+		x.await("EMPTY", 2*meetTime, x.grow(1)...)
+	})
+}
+
+// An operator copies a volume, gives the copy another host name, and recovers it. Stale DNS leads the originals there.
+func TestRecoveredCopyStaysApart(t *testing.T) {
+	story(t, udp, func(x *site) {
+		_, b, c := x.foundAtFirst()
+		c.stop()
+		c.host = x.newHost()
+		c.start("JOIN=true", "ADVERTISE=kv-2.staging")
+		c.must(c.call(func(ctx context.Context) error {
+			return c.daemon.Control().AwaitRecovery(ctx, advice.Operator, api.Recovery{From: c.name})
+		}))
+		c.publish()
+		x.stays("COPY", "the copy is apart", meetTime, func() bool { return b.members() == 2 && b.commits() })
 	})
 }
 
