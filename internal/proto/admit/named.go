@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/packet"
 )
 
@@ -66,6 +67,12 @@ func (g *Gate) isApart(c *contact) bool {
 // isEmptyNamesake reports whether c has no data, and the name of a member. It could otherwise win that name.
 func (g *Gate) isEmptyNamesake(c *contact) bool {
 	return g.cfg.Host != "" && g.hasOrigin() && c.roster.Family == 0 && !g.isMember(c) && g.namesake(c) >= 0
+}
+
+// IsEmptyNamesake reports whether the gate refuses a daemon for that reason. The member then keeps its name.
+func (g *Gate) IsEmptyNamesake(inc evs.Incarnation) bool {
+	c := g.contactByInc[inc]
+	return c != nil && c.hasRoster() && !g.isApart(c) && g.isEmptyNamesake(c)
 }
 
 func (g *Gate) isMember(c *contact) bool {

@@ -28,9 +28,10 @@ const SearchTime = 5 * time.Second
 type joinWatch struct {
 	waiting, aside string // the last notes about replicas that wait or abstain
 
-	seeker   admit.Stranger            // a daemon whose data has this one as a voter; without a name: there is none
-	dialed   map[netip.AddrPort]string // see SetUnresolved
-	mayBegin time.Duration             // since when the conditions of JOIN-7 hold; zero: they do not
+	seeker    admit.Stranger            // a daemon whose data has this one as a voter; without a name: there is none
+	dialed    map[netip.AddrPort]string // see SetUnresolved
+	isUnknown bool                      // see SetOwnHost
+	mayBegin  time.Duration             // since when the conditions of JOIN-7 hold; zero: they do not
 }
 
 // peersIn finds the configured peers in a configuration, by their addresses or their names.
@@ -106,6 +107,23 @@ func (m *Machine) HasMetPeers() bool {
 func (m *Machine) SetUnresolved(hosts []string, dialed map[netip.AddrPort]string) {
 	m.cfg.Unresolved, m.data.join.dialed = hosts, dialed
 	m.order.Gate().SetHasUnresolved(len(hosts) > 0)
+}
+
+// SetOwnHost takes a look-up of this daemon's host name. Behind NAT, peer is the address at which the peers list this
+// daemon; otherwise it is invalid. isUnknown says that the name has long had no address.
+func (m *Machine) SetOwnHost(peer netip.AddrPort, isUnknown bool) {
+	m.cfg.OwnPeer, m.data.join.isUnknown = peer, isUnknown
+	if peer.IsValid() {
+		m.ObserveNoPeer(peer)
+	}
+}
+
+// UnknownHost returns the host name of this daemon if it has long had no address, and otherwise nothing.
+func (m *Machine) UnknownHost() string {
+	if !m.data.join.isUnknown {
+		return ""
+	}
+	return m.cfg.Membership.Host
 }
 
 // SilentPeers returns the names, hosts and addresses of the configured peers that are not members.

@@ -393,7 +393,7 @@ func (c *Control) member(st *state, name string) api.Member {
 		m = a.Daemons[i]
 	}
 	if i := slices.IndexFunc(st.targets, func(t ping.Target) bool { return t.Name == name }); i >= 0 {
-		m.Address = st.targets[i].Addr.String()
+		m.Address = c.host.Describe(st.targets[i].Addr)
 	}
 	if long := a.Names.Long(name); long != name {
 		m.LongName = long

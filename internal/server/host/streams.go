@@ -3,6 +3,7 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
@@ -50,6 +51,14 @@ func (h *Host) Redial(to netip.AddrPort) {
 	if h.core.ring != nil {
 		h.core.ring.Redial(to)
 	}
+}
+
+// Describe returns the host name for a key, and otherwise the address.
+func (h *Host) Describe(a netip.AddrPort) string {
+	if port := h.Port(); port != nil && packet.HostKeys.Contains(a.Addr()) {
+		return cmp.Or(port.HostAt(a), a.String())
+	}
+	return a.String()
 }
 
 // openStreams opens the port and puts the ring on it, unless that uses only UDP.

@@ -24,22 +24,31 @@ func (d *Daemon) seek(ctx context.Context) {
 	var lookups sync.WaitGroup
 	defer lookups.Wait()
 	var pending sync.Map
-	for {
+	start := func(name string, resolve func(context.Context, string)) {
+		if _, isPending := pending.LoadOrStore(name, true); !isPending {
+			lookups.Go(func() {
+				defer pending.Delete(name)
+				resolve(ctx, name)
+			})
+		}
+	}
+	own := ownHost{Daemon: d, knownAt: time.Now()}
+	for turn := 0; ; turn++ {
 		var absent []string
+		var lacksData bool
 		err := d.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
 			absent = m.Order().Gate().AbsentHosts()
 			d.steerStreams(m, now)
-			if host.LacksData(m) {
+			if lacksData = host.LacksData(m); lacksData {
 				m.Search(now, fx)
 			}
 		})
 		for _, name := range absent {
-			if _, isPending := pending.LoadOrStore(name, true); !isPending {
-				lookups.Go(func() {
-					defer pending.Delete(name)
-					d.resolveVoter(ctx, name)
-				})
-			}
+			start(name, d.resolveVoter)
+		}
+		isDue := lacksData || turn%int(findAlone/findFirst) == 0
+		if name := d.cfg.Streams.Host; name != "" && isDue && !d.dialsNames() {
+			start(name, own.resolve)
 		}
 		if err != nil || !jitter.Sleep(ctx, findFirst) {
 			return
@@ -69,25 +78,63 @@ func (d *Daemon) steerStreams(m *node.Machine, now time.Duration) {
 	}
 }
 
-// resolveVoter passes the addresses of HOST:PORT to the machine. After a failed look-up, the name keeps its addresses.
+// dialsNames reports whether a program's dialer gets the host names, which DNS then need not know.
+func (d *Daemon) dialsNames() bool { return d.cfg.Streams.Carries && d.cfg.Streams.DialsNames }
+
+// lookUp returns the addresses of HOST:PORT, except those at which this daemon is bound.
+func (d *Daemon) lookUp(ctx context.Context, name string) ([]netip.AddrPort, error) {
+	at, err := config.ParseHost(name)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	defer cancel()
+	addrs, err := d.finder.resolver.LookupNetIP(ctx, "ip", at.Host)
+	here, _ := d.finder.here() // without them, the machine recognizes its own datagrams
+	return peersAt(addrs, at.Addr.Port(), d.finder.bind, here), err
+}
+
+// resolveVoter passes the addresses of a voter's host name to the machine. After a failure, it keeps the last ones.
 func (d *Daemon) resolveVoter(ctx context.Context, name string) {
 	found := []netip.AddrPort{streams.KeyOf(name)}
-	if !d.cfg.Streams.DialsNames || !d.cfg.Streams.Carries {
-		voter, err := config.ParseHost(name)
-		if err != nil {
+	if !d.dialsNames() {
+		var err error
+		if found, err = d.lookUp(ctx, name); err != nil {
 			return
 		}
-		within, cancel := context.WithTimeout(ctx, findTimeout)
-		defer cancel()
-		addrs, err := d.finder.resolver.LookupNetIP(within, "ip", voter.Host)
-		if err != nil {
-			return
-		}
-		here, _ := d.finder.here() // without them, the machine recognizes its own datagrams
-		found = peersAt(addrs, voter.Addr.Port(), d.finder.bind, here)
 	}
 	// This fails only if the daemon is ending.
 	_ = d.Change(ctx, func(m *node.Machine, _ time.Duration, _ *host.Effects) { m.SetResolved(name, found) })
+}
+
+// unknownTime is how long the host name of this daemon may lack an address. DNS learns of a new container late.
+const unknownTime = 30 * time.Second
+
+// ownHost has the state of the look-ups of this daemon's host name, of which one runs at a time.
+type ownHost struct {
+	*Daemon
+	knownAt   time.Time
+	isUnknown bool
+	peer      netip.AddrPort
+}
+
+// resolve tells the machine the daemon's address behind NAT, and reports a name that stays without an address.
+func (o *ownHost) resolve(ctx context.Context, name string) {
+	found, err := o.lookUp(ctx, name)
+	if err == nil {
+		o.knownAt, o.peer = time.Now(), netip.AddrPort{}
+		if len(found) == 1 { // a name with several addresses is not that of one daemon
+			o.peer = found[0]
+		}
+	}
+	isUnknown := time.Since(o.knownAt) >= unknownTime
+	if isUnknown && !o.isUnknown {
+		o.Config().Logger.Warn("the advertised host name has no address; correct it, or add it to DNS", "address", name,
+			"reason", err.Error())
+	}
+	o.isUnknown = isUnknown
+	// This fails only if the daemon is ending.
+	_ = o.Change(ctx, func(m *node.Machine, _ time.Duration, _ *host.Effects) { m.SetOwnHost(o.peer, isUnknown) })
 }
 
 // keyOf returns the address of a peer whose host name only the program's dialer knows, and whether it is this daemon.

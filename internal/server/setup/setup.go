@@ -148,7 +148,7 @@ func (d *Daemon) find(ctx context.Context) {
 		d.finder.found = func() { d.readdress(ctx) }
 	}
 	d.finder.setHosts = d.setHosts
-	if s := &d.cfg.Streams; s.Carries && s.DialsNames && s.Host != "" {
+	if d.dialsNames() && d.cfg.Streams.Host != "" {
 		d.finder.keyOf = d.keyOf
 	}
 	d.finder.run(ctx, d.setPeers)

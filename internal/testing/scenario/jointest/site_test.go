@@ -45,8 +45,9 @@ type site struct {
 	env           map[string]string // of all pods
 
 	mu      sync.Mutex
-	records map[string]netip.Addr // by the name of a pod
-	hidden  []string              // pods that the name "all" omits
+	records map[string]netip.Addr     // by the name of a pod
+	public  map[netip.Addr]netip.Addr // the pods behind the addresses of proxies
+	hidden  []string                  // pods that the name "all" omits
 	turn    int
 }
 
@@ -107,8 +108,8 @@ func (x *site) route(ctx context.Context, address string) (string, error) {
 	host, port, _ := net.SplitHostPort(address)
 	if host == balancer || host == service {
 		host = "all." + x.domain
-	} else if _, err := netip.ParseAddr(host); err == nil {
-		return address, nil
+	} else if ip, err := netip.ParseAddr(host); err == nil {
+		return net.JoinHostPort(cmp.Or(x.public[ip], ip).String(), port), nil
 	}
 	found, err := x.LookupNetIP(ctx, "ip", host)
 	if err != nil {
@@ -117,7 +118,8 @@ func (x *site) route(ctx context.Context, address string) (string, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.turn++
-	return net.JoinHostPort(found[x.turn%len(found)].String(), port), nil
+	ip := found[x.turn%len(found)]
+	return net.JoinHostPort(cmp.Or(x.public[ip], ip).String(), port), nil
 }
 
 func (p *pod) String() string { return p.label + "/" + p.name }
@@ -127,6 +129,11 @@ func (p *pod) publish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.records[p.name] = p.host.Addr.Addr()
+	for proxy, behind := range p.public {
+		if behind == p.host.Addr.Addr() {
+			p.records[p.name] = proxy
+		}
+	}
 }
 
 // start starts the daemon as "evensong serve" would. changes are variables, such as "JOIN=true".
@@ -162,6 +169,9 @@ func (p *pod) start(changes ...string) {
 	here, dial := p.host.Addr.Addr(), h.Streams.Dial
 	h.Peers.Resolver, h.Peers.Here = p.site, func() ([]netip.Addr, error) { return []netip.Addr{here}, nil }
 	h.Streams.DialsNames = p.transport == tunnel
+	if p.public != nil { // the hello has an address that leads nowhere, as behind NAT
+		h.Streams.Advertise = netip.MustParseAddrPort("172.17.0.2:4803")
+	}
 	h.Streams.Dial = func(ctx context.Context, address string) (net.Conn, error) {
 		address, err := p.route(ctx, address)
 		if err != nil {

@@ -5,6 +5,8 @@ package jointest
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -108,6 +110,39 @@ func TestBootstrapAtRememberedAddress(t *testing.T) {
 		err := b.bootstrap(true)
 		x.Require(errors.Is(err, replica.ErrExists), "SECOND", "the bootstrap returns %v", err)
 		x.await("MEET", meetTime, x.pods...)
+	})
+}
+
+// DNS has the addresses of proxies, so each member finds its own among its peers.
+func TestFirstVotersBehindProxies(t *testing.T) {
+	story(t, tcp, func(x *site) {
+		x.public = map[netip.Addr]netip.Addr{}
+		for i := range byte(3) {
+			x.public[netip.AddrFrom4([4]byte{10, 8, 0, 1 + i})] = netip.AddrFrom4([4]byte{10, 7, 0, 1 + i})
+		}
+		x.found(3)
+		members, err := x.pods[0].daemon.Control().Members(context.Background())
+		x.pods[0].must(err)
+		x.Require(members.Members[1].Address == "kv-1.x:4803", "TOLD", "%+v", members)
+	})
+}
+
+// A second member with the name of a voter is told so, and so is a member whose host name has a typing error.
+func TestMistakesAreNamed(t *testing.T) {
+	story(t, tcp, func(x *site) {
+		x.Rig.Net.Delay = 20 * time.Millisecond // so that the first claim ends before the first stream begins
+		_, b, c := x.foundAtFirst()
+		twin := &pod{site: x, name: b.name, dir: x.T.TempDir(), host: x.newHost()}
+		twin.start("ADVERTISE=twin.x")
+		x.Await("TOLD", "the second member knows", func() bool { return strings.Contains(twin.why(), "has the name") })
+		x.Require(b.commits(), "EXCLUDE", "%s", b.why())
+		twin.stop()
+		c.stop()
+		c.start("ADVERTISE=kv-2.typo")
+		x.Await("TOLD", "the status has the typing error", func() bool {
+			status, err := c.daemon.Control().Status(context.Background())
+			return err == nil && strings.Contains(fmt.Sprint(status.DataFindings(advice.Operator)), "kv-2.typo")
+		})
 	})
 }
 
