@@ -18,6 +18,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
 	"evensong/internal/testing/scenario"
+	"evensong/internal/testing/testlong"
 )
 
 // story runs a test with one site.
@@ -45,6 +46,7 @@ func (x *site) stays(rule, what string, d time.Duration, holds func() bool) {
 	x.Require(!x.Within(d, func() bool { return !holds() }), rule, "it is not true that %s", what)
 }
 
+// JOIN-10: the members find each other by their names.
 func TestQuorumMeetsWithoutItsJoinAddress(t *testing.T) {
 	story(t, tunnel, func(x *site) {
 		a, b, c := x.foundAtFirst()
@@ -61,7 +63,7 @@ func TestQuorumMeetsWithoutItsJoinAddress(t *testing.T) {
 	})
 }
 
-// A newcomer learns the name of a voter that it has never met.
+// JOIN-9: a newcomer learns the name of a voter that it has never met.
 func TestBookHasAbsentVoters(t *testing.T) {
 	story(t, udp, func(x *site) {
 		a, b, c := x.foundAtFirst()
@@ -75,7 +77,7 @@ func TestBookHasAbsentVoters(t *testing.T) {
 	})
 }
 
-// The first member loses its volume, and its provisioning bootstraps again. An empty pod has joined it meanwhile.
+// JOIN-8: the first member loses its volume, and bootstraps again. An empty pod has joined it meanwhile.
 func TestBootstrapOutlastsTheSearch(t *testing.T) {
 	story(t, udp, func(x *site) {
 		a, _, _ := x.foundAtFirst()
@@ -113,7 +115,7 @@ func TestBootstrapAtRememberedAddress(t *testing.T) {
 	})
 }
 
-// DNS has the addresses of proxies, so each member finds its own among its peers.
+// JOIN-12: DNS has the addresses of proxies, so each member finds its own among its peers.
 func TestFirstVotersBehindProxies(t *testing.T) {
 	story(t, tcp, func(x *site) {
 		x.public = map[netip.Addr]netip.Addr{}
@@ -146,6 +148,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	})
 }
 
+// JOIN-5: the member that answers has another host name.
 func TestJoinAtNameOfTheDialer(t *testing.T) {
 	story(t, tunnel, func(x *site) {
 		x.foundAtFirst()
@@ -156,6 +159,7 @@ func TestJoinAtNameOfTheDialer(t *testing.T) {
 
 // An operator copies a volume, gives the copy another host name, and recovers it. Stale DNS leads the originals there.
 func TestRecoveredCopyStaysApart(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	story(t, udp, func(x *site) {
 		_, b, c := x.foundAtFirst()
 		c.stop()
@@ -169,7 +173,7 @@ func TestRecoveredCopyStaysApart(t *testing.T) {
 	})
 }
 
-// A member that has begun other data is reported, and gets no Join. It has no host name, so it would admit the others.
+// JOIN-1, JOIN-2: a member with other data is reported, and gets no Join. It has no host name, so it would admit one.
 func TestOtherDataIsLeftAlone(t *testing.T) {
 	story(t, udp, func(x *site) {
 		a, b, c := x.foundAtFirst()
@@ -188,7 +192,7 @@ func TestOtherDataIsLeftAlone(t *testing.T) {
 	})
 }
 
-// A copy with another host name does not seek the originals. It does when it gets its own name back.
+// JOIN-11: a copy with another host name does not seek the originals. It does when it gets its own name back.
 func TestSettingsOnlySuspend(t *testing.T) {
 	story(t, udp, func(x *site) {
 		a, b, c := x.foundAtFirst()
@@ -206,8 +210,9 @@ func TestSettingsOnlySuspend(t *testing.T) {
 	})
 }
 
-// The balancer also has empty members, which prove nothing.
+// JOIN-6: the balancer also has empty members, which prove nothing.
 func TestJoinThroughBalancer(t *testing.T) {
+	testlong.Test(t, "a long simulation")
 	story(t, tcp, func(x *site) {
 		x.env["JOIN"] = balancer
 		x.grow(3)
@@ -228,7 +233,7 @@ func TestJoinThroughBalancer(t *testing.T) {
 	})
 }
 
-// A new installation gets two addresses of another one, whose DNS is stale. Its members are each other's peers.
+// JOIN-4: a new installation gets two addresses of another one, whose DNS is stale. Its members are each other's peers.
 func TestEmptyMembersIgnoreNeighbor(t *testing.T) {
 	story(t, udp, func(y *site) {
 		y.found(3)
@@ -249,7 +254,7 @@ func TestEmptyMembersIgnoreNeighbor(t *testing.T) {
 	})
 }
 
-// A later member, which may have the data, is in DNS and does not answer.
+// JOIN-7: a later member, which may have the data, is in DNS and does not answer.
 func TestFirstVotersWaitForEachAddress(t *testing.T) {
 	story(t, udp, func(x *site) {
 		x.grow(4)[3].stop()
@@ -258,6 +263,32 @@ func TestFirstVotersWaitForEachAddress(t *testing.T) {
 		x.Require(strings.Contains(a.why(), x.pods[3].host.Name), "TOLD", "%s", a.why())
 		x.pods[3].start()
 		x.stays("FIRST", "the search time passes", node.SearchTime, func() bool { return a.family() == 0 })
+		x.await("FIRST", meetTime, x.pods...)
+	})
+}
+
+// JOIN-3: only one voter stores the first bootstrap, and only the other two store the second.
+func TestInterruptedBootstraps(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	story(t, udp, func(x *site) {
+		x.grow(3)
+		var first uint64
+		for _, losers := range [][]*pod{x.pods[:2], x.pods[2:]} {
+			for _, p := range losers {
+				p.host.Locked(func() { p.host.SlowDisk = 300 * time.Millisecond })
+			}
+			x.Await("FIRST", "a bootstrap begins", func() bool { return x.pods[0].family() > first })
+			first = x.pods[0].family()
+			time.Sleep(50 * time.Millisecond)
+			for _, p := range losers {
+				p.host.CutPower()
+				p.host.Locked(func() { p.host.SlowDisk = 0 })
+			}
+			for _, p := range losers {
+				p.start()
+			}
+		}
+		x.Require(x.pods[2].family() != 0 && x.pods[2].family() != first, "TEST", "the story has not left two families")
 		x.await("FIRST", meetTime, x.pods...)
 	})
 }
