@@ -87,6 +87,7 @@ var (
 		{"copy", false, false, func(ctx context.Context, s *site, g *guest) error { return failure(g.open(ctx, s)) }},
 		{"get", false, false, asking(`"do":"get","key":"shop/k"`)},
 		{"stale get", false, true, asking(`"do":"get","key":"shop/k","stale":true`)},
+		{"get of keys", false, false, asking(`"do":"get","keys":["shop/k"]`)},
 		{"stale list", false, true, asking(`"do":"list","prefix":"shop/","stale":true`)},
 		{"put", true, false, asking(`"do":"put","key":"shop/k","value":1`)},
 		{"transaction", true, false, asking(`"do":"transact","then":[{"do":"put","map":"keys","key":"shop/k","value":1}]`)},

@@ -112,6 +112,8 @@ func (r *Request) read(s *data.State, most int) Answer {
 		return r.wrongKind(s)
 	case kind == update.Log && s.DiskLog(r.Space, r.Map) != nil:
 		return r.readDiskMachine(s, most)
+	case r.Keys != nil:
+		return r.readKeys(s, most)
 	case r.Tree:
 		return r.listTree(s, most)
 	case r.Do == DoList:

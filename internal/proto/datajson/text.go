@@ -35,7 +35,7 @@ func (r *Request) CheckText() error {
 
 // names returns the keys and names of the request.
 func (r *Request) names() []string {
-	names := []string{r.Space, r.Map, r.Counter, r.Key, r.After, r.prefix()}
+	names := append([]string{r.Space, r.Map, r.Counter, r.Key, r.After, r.prefix()}, r.Keys...)
 	for _, c := range r.If {
 		names = append(names, c.Map, c.Counter, c.Key)
 	}

@@ -59,18 +59,18 @@ func (n *length) UnmarshalJSON(b []byte) error {
 	return nil
 }
 
-// checkCounts refuses a request with too many conditions or changes before it is decoded. Each would take fifty times
-// the bytes of an empty object.
+// checkCounts refuses a request with too many conditions, changes or keys before it is decoded. Each would take up to
+// fifty times the bytes of an empty object.
 func (r *Request) checkCounts(b []byte) error {
 	if bytes.Count(b, []byte(",")) <= 8*(update.MaxChecks+update.MaxWrites) {
 		return nil
 	}
 	var lists struct {
-		ID       string
-		If, Then length
+		ID             string
+		If, Then, Keys length
 	}
 	_ = json.NewDecoder(bytes.NewReader(b)).Decode(&lists) // the request's own decoding reports errors
-	err := checkLengths(int(lists.If), int(lists.Then))
+	err := cmp.Or(checkLengths(int(lists.If), int(lists.Then)), checkKeyCount(int(lists.Keys)))
 	if err != nil && len(lists.ID) <= maxID {
 		r.ID = lists.ID
 	}

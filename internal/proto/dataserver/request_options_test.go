@@ -59,6 +59,34 @@ func TestCutRequests(t *testing.T) {
 	)
 }
 
+func TestGetOfSeveralKeys(t *testing.T) {
+	w := withLock()
+	many := func(n int) string { return `{"do":"get","map":"m","keys":["k"` + strings.Repeat(`,"k"`, n-1) + `]}` }
+	w.wantAnswers(t,
+		`{"do":"put","map":"m","key":"a","value":1,"ttl":9}`, `"done"`,
+		`{"do":"put","map":"m","key":"b","value":"`+strings.Repeat("x", 300)+`"}`, `"done"`,
+		`{"do":"add","counter":"c"}`, `"done"`,
+		`{"do":"get","map":"m","keys":["z","a"]}`, `"entries":[{"key":"z"},{"key":"a","version":5,"value":1,"ttl":9}]}`,
+		`{"do":"get","map":"m","keys":["a"],"raw":true,"stale":true}`, `"bytes":"MQ=="`,
+		`{"do":"get","map":"m","keys":[]}`, `"entries":[]}`,
+		`{"do":"get","space":"locks","map":"lock:l","keys":["k"]}`, `"owned":true`,
+		`{"do":"get","map":"c","keys":["a"]}`, `"wrong kind"`,
+		`{"do":"get","map":"m","keys":["a",""]}`, `key 2 of \"keys\" has 0 bytes`,
+		`{"do":"get","map":"m","keys":["\udcfc"]}`, `half of a surrogate pair`,
+		`{"do":"get","map":"m","key":"a","keys":["a"]}`, `is only for get`,
+		`{"do":"delete","map":"m","keys":["a"]}`, `is only for get`,
+		many(1000), `"done"`,
+		many(1001), `has 1001 keys`,
+		many(20000), `has 20000 keys`,
+	)
+	for keys, want := range map[string]string{`"a","b"`: `"ttl":9}],"more":true}`, `"b"`: `"size":302}]}`} {
+		got := w.ask(`{"do":"get","map":"m","keys":[`+keys+`]}`, nil, 200)
+		if !strings.HasSuffix(got, want) {
+			t.Errorf("a short answer for %s:\ngot  %s\nwant %s", keys, got, want)
+		}
+	}
+}
+
 func TestRangeRequests(t *testing.T) {
 	w := withLock()
 	for _, key := range []string{"a", "a/1", "a/2", "a/3", "a0"} {
