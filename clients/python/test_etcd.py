@@ -43,6 +43,8 @@ class TestEtcd(test_ranges.Doors):
         want = {key.decode(errors="surrogateescape"): value for key, value in KEYS.items()}
         _, *spaces = self.doors()
         next(spaces[0].watch("keys"))  # waits for the import
+        texts = spaces[0].transact(lambda tx: tx.get_many("keys", want))
+        self.assertTrue(texts == {key: spaces[0].get("keys", key) for key in want})
         for space in spaces:
             self.assertTrue({e.key: e.value for e in space.entries("keys", raw=True)} == want)
             self.assertTrue(all(space.get("keys", key, raw=True) == value for key, value in want.items()))

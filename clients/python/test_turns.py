@@ -270,6 +270,86 @@ class TestTurns(test_space.Spaces):
             data.transact(change)
         self.assertIs(e.exception.__cause__, own)
 
+    def test_get_many(self) -> None:
+        """It sees what get sees, also across pages, with one request for each page."""
+        s = self.space()
+        want: dict[str, Any] = {"k" * 1000 + str(i): [i] for i in range(150)}
+        want.update({"null": None, "bytes": b"\xff", "empty": b"", "a": "a" * 100_000, "b": "b" * 100_000})
+
+        def fill(tx: evensong.Transaction) -> None:
+            for key, value in {**want, "gone": 1}.items():
+                tx.put("m", key, value)
+
+        def read(tx: evensong.Transaction) -> None:
+            tx.delete("m", "gone")
+            tx.put("m", "own", 1)
+            self.assertRaises(TypeError, tx.get_many, "m", "key")
+            self.assertEqual(tx.get_many("m", []), {})
+            self.assertTrue(tx.get_many("m", ["missing", "gone", "own", *want, "null"]) == {"own": 1, **want})
+            self.assertLess(send.call_count, 10)
+            raise KeyError  # the reads are too long for one message of a session, and still get confirmed
+
+        s.transact(fill)
+        for data in (s, evensong.Data(self.open(), self.group)):
+            with unittest.mock.patch.object(data, "_send", wraps=data._send) as send:
+                self.assertRaises(KeyError, data.transact, read)
+
+    def test_get_many_is_a_read(self) -> None:
+        """Its keys are conditions, and their puts keep a time to live, an owner and a long number."""
+        s, other = self.space(), self.space(i=1)
+        s.put("m", "expiring", 1, ttl=1000)
+        s.put("m", "long", b"0.12345678901234567890123")
+        s.put_ephemeral("m", "owned", 1)
+
+        def increase(tx: evensong.Transaction) -> dict[str, Any]:
+            found = tx.get_many("m", ["expiring", "late"])
+            if "late" not in found:
+                other.put("m", "late", 1)
+            tx.put("m", "expiring", found["expiring"] + 1)
+            return found
+
+        def touch(key: str) -> None:
+            other.transact(lambda tx: tx.put("m", key, tx.get_many("m", [key]).get(key)))
+
+        self.assertEqual(s.transact(increase), {"expiring": 1, "late": 1})
+        self.assertEqual([(e.value, e.ttl is None) for e in s.entries("m", prefix="expiring")], [(2, False)])
+        self.assertRaisesRegex(ValueError, "would become", touch, "long")
+        self.assertRaisesRegex(DataError, "ends with another program", touch, "owned")
+
+    def test_lagging_daemon(self) -> None:
+        """No result and no error rests on a read that a quorum has not confirmed."""
+        s = self.space()
+        s.put("m", "k", "old")
+        old, send = s._send({"do": "get", "map": "m", "key": "k"}), s._send
+        s.put("m", "k", "new")
+        s.add("counter")
+
+        def only_if_old(mistake: Callable[[evensong.Transaction], object]) -> Callable[[evensong.Transaction], Any]:
+            def change(tx: evensong.Transaction) -> Any:
+                if tx.get("m", "k") == "old":
+                    mistake(tx)
+                return tx.get("m", "k")
+
+            return change
+
+        mistakes: list[Callable[[evensong.Transaction], object]] = [
+            lambda tx: None,
+            lambda tx: 1 // 0,
+            lambda tx: tx.put("m", "other", 1),
+            lambda tx: tx.put("m", "", 1),
+            lambda tx: tx.get("counter", "k"),
+        ]
+        for answer in (old, {"outcome": "not found"}, {"outcome": "wrong kind"}):
+
+            def lag(request: dict[str, Any], answer: dict[str, Any] = answer) -> dict[str, Any]:
+                return answer if request.get("stale") and request["map"] == "m" else send(request)
+
+            with unittest.mock.patch.object(s, "_send", side_effect=lag) as sent:
+                self.assertEqual([s.transact(only_if_old(m)) for m in mistakes], ["new"] * len(mistakes))
+                self.assertEqual(s.update("m", "k", lambda value: value), "new")
+            self.assertTrue(sent.call_args_list[0].args[0]["stale"])
+        self.assertIsNone(s.get("m", "other"))
+
     def test_repeated_reads(self) -> None:
         def change(tx: evensong.Transaction) -> None:
             self.assertIs(tx.get("m", "k"), tx.get("m", "k"))

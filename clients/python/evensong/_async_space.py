@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import ssl
 import time
-from collections.abc import AsyncIterator, Awaitable, Iterator, Sequence
+from collections.abc import AsyncIterator, Awaitable, Iterable, Iterator, Sequence
 from typing import Any, Callable, Optional, Union
 
 from ._arguments import _TTL, _number, _text, _ttl
@@ -47,6 +47,10 @@ class AsyncTransaction(_Draft):
     async def get(self, map: str, key: str, default: Any = None) -> Any:
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
         return await self._get(map, key, default)
+
+    async def get_many(self, map: str, keys: Iterable[str]) -> dict[str, Any]:
+        """Returns those of the keys that exist, with their values, as Transaction.get_many does."""
+        return await self._get_many(map, keys)
 
     async def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""

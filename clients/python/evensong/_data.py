@@ -7,7 +7,7 @@ import base64
 import contextlib
 import dataclasses
 import time
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any, Callable, Optional, TypeVar, Union
 
 from ._arguments import _TTL, _number, _text, _ttl, _wrong
@@ -82,7 +82,7 @@ def _checked(space: str, request: dict[str, Any]) -> dict[str, Any]:
     if (space, request.get("map")) == _STORE:
         request = dict(request)
         name = {"get": "key", "list": "after"}.get(request["do"])
-        if name is not None:
+        if name is not None and name in request:
             request.update(_key_field(name, request.pop(name)), raw=True)
     if request["do"] == "transact":
         request = {**request, "then": [_for_map(space, step) for step in request["then"]]}
@@ -186,6 +186,11 @@ class Transaction(_Draft):
         """Returns the value of a key, or default if there is none. It includes the changes of this transaction."""
         return _finish(self._get(map, key, default))
 
+    def get_many(self, map: str, keys: Iterable[str]) -> dict[str, Any]:
+        """Returns those of the keys that exist, with their values, as get does. It reads up to 1,000 keys with one
+        request, which needs daemons that are newer than 0.8.0."""
+        return _finish(self._get_many(map, keys))
+
     def count(self, counter: str) -> int:
         """Returns the value of a counter. It includes the changes of this transaction."""
         return _finish(self._count(counter))
@@ -263,7 +268,7 @@ class Data:
 
     def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key with the result of change, and returns it. change gets the present value, or
-        None. It runs again if another program changes the key at the same time, so it must have no other effect.
+        None. It runs again if that value proves to be outdated, so it must have no other effect.
         If it raises, the key stays as it is. Callers of this object take turns on a key, as in transact.
 
         The entry keeps its time to live, and an ephemeral entry of this Space stays ephemeral. For an entry that ends
@@ -284,8 +289,9 @@ class Data:
 
             print(data.transact(pay))
 
-        A run can see values of different moments. Its result or exception counts only if all of its reads are still
-        current. Interrupts pass at once. If a read fails, transact raises that error, even if change catches it.
+        A run can see old values, and values of different moments. Its result or exception counts only if a quorum then
+        confirms all of its reads. Interrupts pass at once. If a read fails, transact raises that error, even if change
+        catches it.
 
         Callers of this object that change the same key take turns. A function that blocks loses its turn after 1 s."""
         turn = _Turn(self._lines, _ThreadBell)

@@ -3,14 +3,15 @@
 
 from __future__ import annotations
 
+import json
 import time
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Coroutine, Iterable
 from typing import Any, Callable, Optional
 
-from ._arguments import _TTL, _number, _text, _ttl
-from ._errors import DataError, UnknownOutcome
-from ._turns import _Place, _Turn, _Wants
-from ._values import _answered, _read_back, _refuse_rounding, _stored
+from ._arguments import _TTL, _number, _text, _ttl, _wrong
+from ._errors import Code, DataError, Error, UnknownOutcome, _is_interrupt
+from ._turns import _OUTAGE, _Place, _Turn, _Wants
+from ._values import _STORE, _answered, _decoded, _key_field, _raw, _read_back, _refuse_rounding, _stored
 
 # Sends a request and returns its answer, or raises its refusal.
 _Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
@@ -27,6 +28,10 @@ _KEEP_MARK = "\0keep"
 _EXPIRY_PAUSE = 0.1
 # The seconds that an update waits for the return of an ephemeral entry.
 _RETURN = 5.0
+# The most keys in one request, and their bytes in JSON. A message in the Spread protocol has room for them.
+_MOST_KEYS, _MOST_KEY_BYTES = 1000, 128 << 10
+# These outcomes depend on the state of the daemons, and not on the values that a function has read.
+_OUTAGES = ("unknown", "no majority", "unanswered", "busy", "failed", "other data")
 
 
 class _Draft:
@@ -38,6 +43,7 @@ class _Draft:
     def __init__(self, ask: _Ask, owns: _Owns, lacks: Optional[_Lacks] = None) -> None:
         self._send, self._owns, self._lacks = ask, owns, lacks
         self._turn: Optional[_Turn] = None
+        self._may_lag = False  # the function reads without a quorum, because the end of the run checks each version
         self._read: dict[_Place, tuple[Any, int]] = {}  # values with their versions; version 0: there is none
         self._counts: dict[str, tuple[int, int]] = {}  # the same for counters
         self._answers: dict[_Place, dict[str, Any]] = {}  # to the reads of keys
@@ -85,8 +91,9 @@ class _Draft:
     async def _get(self, map: str, key: str, default: Any) -> Any:
         place = self._place(map, key)
         if place not in self._changes and place not in self._read:
+            names = {"map": map, "key": key}
             # Of two tasks that read the key at once, the first one sets the version for both.
-            self._read.setdefault(place, await self._load(place, {"map": map, "key": key}))
+            self._read.setdefault(place, self._note(names, await self._load([place], names)))
         change = self._changes.get(place)
         if change is not None:
             if change["do"] != "put":
@@ -96,28 +103,73 @@ class _Draft:
         value, version = self._read[place]
         return value if version else default
 
+    async def _get_many(self, map: str, keys: Iterable[str]) -> dict[str, Any]:
+        if isinstance(keys, (str, bytes)):
+            raise _wrong("keys", keys, "a list of str")
+        places = list(dict.fromkeys(self._place(map, key) for key in keys))
+        unread = [place for place in places if place not in self._changes and place not in self._read]
+        unread = [place for place in unread if "key" in _key_field("key", place[1])]
+        while unread:
+            del unread[: await self._load_page(map, unread[:_MOST_KEYS])]
+        values = {key: await self._get(map, key, self) for _, key in places}  # it reads binary keys and large values
+        return {key: value for key, value in values.items() if value is not self}
+
+    async def _load_page(self, map: str, places: list[_Place]) -> int:
+        """Reads the first keys of a list with one request, and returns their number."""
+        keys = [key for _, key in places]
+        while len(json.dumps(keys)) > _MOST_KEY_BYTES:
+            del keys[len(keys) // 2 :]
+        page = await self._load(places[: len(keys)], {"map": map, "keys": keys, "raw": True})
+        entries = page["entries"] if page else []
+        for place, entry in zip(places, entries):
+            if "version" not in entry:
+                self._read.setdefault(place, (None, 0))
+            elif "size" not in entry and place not in self._read:
+                entry["source"] = raw = _raw(entry)
+                value = _decoded(self._space, map, raw)
+                if value is raw or (self._space, map) == _STORE:
+                    del entry["source"]  # it is no JSON
+                self._answers[place], self._read[place] = entry, (value, entry["version"])
+        return len(entries) or len(keys)
+
     async def _count(self, counter: str) -> int:
         place = self._place(_text("counter", counter), "")
         if counter not in self._counts:
-            value, version = await self._load(place, {"counter": counter})
+            value, version = self._note({}, await self._load([place], {"counter": counter}))
             self._counts.setdefault(counter, (value or 0, version))
         return self._counts[counter][0] + self._sums.get(counter, 0)
 
-    async def _load(self, place: _Place, names: dict[str, Any]) -> tuple[Any, int]:
+    async def _load(self, places: list[_Place], names: dict[str, Any]) -> Optional[dict[str, Any]]:
         """Reads for the function. A failure ends the call even if the function catches it, because no condition would
         protect the changes that follow."""
         try:
             if self._turn is not None:
-                await self._turn.before_read(place)
-            found = await self._fetch(names)
+                await self._turn.before_read(places)
+            answer = await self._look_up(names)
         except Exception as e:
-            self._failed[place] = e
+            self._failed.update(dict.fromkeys(places, e))
             raise
-        self._failed.pop(place, None)
-        return found
+        for place in places if self._failed else ():
+            self._failed.pop(place, None)
+        return answer
+
+    async def _look_up(self, names: dict[str, Any]) -> Optional[dict[str, Any]]:
+        """Makes a read that the end of the run checks. A refusal has no version, so a quorum must repeat it."""
+        if self._may_lag:
+            began = time.monotonic()
+            try:
+                return await self._ask({"do": "get", **names, "stale": True}, "not found")
+            except DataError as e:
+                if _is_interrupt(e) or time.monotonic() - began >= _OUTAGE:
+                    raise
+        return await self._ask({"do": "get", **names}, "not found")
 
     async def _fetch(self, names: dict[str, Any]) -> tuple[Any, int]:
-        answer = await self._ask({"do": "get", **names}, "not found")
+        """Reads with a quorum."""
+        return self._note(names, await self._ask({"do": "get", **names}, "not found"))
+
+    def _note(self, names: dict[str, Any], answer: Optional[dict[str, Any]]) -> tuple[Any, int]:
+        """Keeps the answer to a read, and returns its value and version."""
         if answer is None:
             return None, 0
         if "key" in names:
@@ -170,15 +222,28 @@ class _Draft:
 
     async def _conclude(self, turn: _Turn, error: Optional[Exception]) -> bool:
         """Reports whether the outcome of the function counts. If it has not raised, this commits its changes."""
-        for failure in self._failed.values():
-            raise failure
-        if error is not None:
-            try:
-                return await self._is_current()
-            except DataError as e:
-                raise e from error
-        if not (self._changes or self._sums):
+        try:
+            for failure in self._failed.values():
+                raise failure
+            if error is None and (self._changes or self._sums):
+                return await self._commit(turn)
+        except (DataError, Error, TypeError, UnicodeError) as e:
+            # An old value can cause a refusal, too.
+            if _outcome(e) in _OUTAGES or _is_interrupt(e) or await self._confirm(e):
+                raise
+            return False
+        return await self._confirm(error)
+
+    async def _confirm(self, error: Optional[Exception]) -> bool:
+        """Reports whether a result or an error rests on current reads."""
+        try:
             return await self._is_current()
+        except DataError as e:
+            if error is None:
+                raise
+            raise e from error
+
+    async def _commit(self, turn: _Turn) -> bool:
         if not self._may_commit(turn):
             return False
         for place, step in self._changes.items():
@@ -233,10 +298,10 @@ class _Draft:
                 return await self._ask(self._transaction([]), "conflict") is not None
             except UnknownOutcome as e:
                 raise DataError("unanswered", "nothing was changed: no quorum has confirmed the reads") from e
-            except DataError as e:
+            except (DataError, Error) as e:
                 # The program may only read, or has read too much for one request. Reading again then proves the moment
                 # of the first new read, because versions never return. Only that read may be of a missing key.
-                if e.outcome not in ("refused", "invalid", "too large"):
+                if _outcome(e) not in ("refused", "invalid", "too large"):
                     raise
                 if checks[1][1] == 0:
                     if not await self._still_lacks(e):
@@ -247,10 +312,11 @@ class _Draft:
                 return False
         return True
 
-    async def _still_lacks(self, refusal: DataError) -> bool:
+    async def _still_lacks(self, refusal: Exception) -> bool:
         """Reads all missing keys and counters at one moment. Single reads cannot, because a key can come and go."""
         if self._lacks is None:
-            raise DataError(refusal.outcome, "to confirm several missing keys without a write, use Space: %s" % refusal)
+            text = "to confirm several missing keys without a write, use Space: %s" % refusal
+            raise DataError(_outcome(refusal), text)
         keys = [place for place, (_, version) in self._read.items() if not version]
         return await self._lacks(keys + [(name, "") for name, (_, version) in self._counts.items() if not version])
 
@@ -263,7 +329,8 @@ class _Replacement(_Draft):
         self._map, self._key = map, key
 
     async def _prepare(self) -> None:
-        self._read[self._map, self._key] = await self._fetch({"map": self._map, "key": self._key})
+        names = {"map": self._map, "key": self._key}
+        self._read[self._map, self._key] = self._note(names, await self._look_up(names))
 
     def replace(self, change: Callable[[Any], Any]) -> Any:
         value = change(self._read[self._map, self._key][0])
@@ -280,6 +347,13 @@ class _Replacement(_Draft):
         return {**self._changes[place], "version": self._read[place][1]}
 
 
+def _outcome(e: Exception) -> str:
+    """Returns the outcome of a request that has raised."""
+    if isinstance(e, Error):
+        return "too large" if e.code == Code.MESSAGE_TOO_LONG else "unanswered"
+    return e.outcome if isinstance(e, DataError) else "invalid"
+
+
 def _time_left(place: _Place, answer: dict[str, Any]) -> float:
     """Returns the ttl with which a put keeps the end of an entry that is not permanent. Zero means that it is over."""
     if "keep" in answer:
@@ -292,17 +366,22 @@ def _time_left(place: _Place, answer: dict[str, Any]) -> float:
 
 
 async def _retry(turn: _Turn, wants: _Wants, new_draft: Callable[[], _Draft], change: Callable[[Any], Any]) -> _Ending:
-    """Runs a function until its reads are current at its end. Cancellations and interrupts pass at once."""
+    """Runs a function until its reads are current at its end. Cancellations and interrupts pass at once.
+
+    Only the first run reads without a quorum, so that a daemon that lags causes no busy loop."""
+    may_lag = True
     with turn:
         while True:
             await turn.take(wants)
             draft = new_draft()
-            draft._turn = turn
+            draft._turn, draft._may_lag, may_lag = turn, may_lag, False
             await draft._prepare()
             ending: _Ending
             try:
                 ending = (await change(draft) if draft._is_async else change(draft)), None
             except Exception as e:
+                if _is_interrupt(e):
+                    raise
                 ending = None, e
             finally:
                 draft._ended = True

@@ -33,7 +33,7 @@ from ._terms import _Negotiation
 from ._turns import _Place
 from ._updates import _change, _Operation
 from ._uwsgi import _refuse_without_threads, _warn_without_threads
-from ._values import _STORE, _plain_value, _raw, _stored, _value
+from ._values import _decoded, _raw, _stored
 
 
 def _is_host(address: object) -> bool:
@@ -265,6 +265,5 @@ class _Engine(_Reader):
                     raise feed.fault
                 return None
             key, version, value = feed.take()
-        is_plain = (self.space, feed.name) == _STORE and key != ""  # see Entry.synced
-        decode = _plain_value if is_plain else _value
-        return Entry(key, value if raw or value is None else decode(value), version, value is None)
+        map = feed.name if key else ""  # the marker is JSON in each map: see Entry.synced
+        return Entry(key, value if raw or value is None else _decoded(self.space, map, value), version, value is None)

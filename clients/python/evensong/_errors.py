@@ -6,6 +6,10 @@ Numbers in comments are sections of docs/wire/client-protocol.md."""
 from __future__ import annotations
 
 import enum
+import inspect
+import signal
+import traceback
+from types import FrameType
 from typing import Any
 
 
@@ -89,3 +93,23 @@ class DataError(Exception):
 
 class UnknownOutcome(DataError):
     """Perhaps the change is done. Read the value before you try again. All other errors mean that it is not done."""
+
+
+def _is_interrupt(e: BaseException) -> bool:
+    """Reports whether an exception comes from a signal handler, or ends the caller as KeyboardInterrupt does.
+
+    A handler can raise any class, such as TimeoutError, so only the traceback tells."""
+    if not isinstance(e, Exception):
+        return True
+    handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
+    frames = [frame for frame, _ in traceback.walk_tb(e.__traceback__)]
+    return any(frames[i].f_code in handlers or _handles(frames[i], frames[i - 1]) for i in range(1, len(frames)))
+
+
+def _handles(frame: FrameType, caller: FrameType) -> bool:
+    """Recognizes a signal handler by its arguments: a number, and the frame that it has interrupted."""
+    names, rest, _, values = inspect.getargvalues(frame)
+    arguments = [values.get(name) for name in names[: frame.f_code.co_argcount]]
+    if rest is not None and isinstance(values.get(rest), tuple):
+        arguments += values[rest]
+    return any(isinstance(number, int) and second is caller for number, second in zip(arguments, arguments[1:]))

@@ -104,10 +104,10 @@ class _Turn:
                 return
         await self._wait()
 
-    async def before_read(self, place: _Place) -> None:
-        """Lets a call without seats wait for the writers of a place, which would make its read stale."""
+    async def before_read(self, places: list[_Place]) -> None:
+        """Lets a call without seats wait for the writers of some places, which would make its read stale."""
         with self._lines.mutex:
-            if self._has_begun() if self._seats else self._enter(self._needed({place: False})):
+            if self._has_begun() if self._seats else self._enter(self._needed(dict.fromkeys(places, False))):
                 return
         await self._wait()
 

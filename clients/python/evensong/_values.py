@@ -121,6 +121,11 @@ def _plain_value(raw: bytes) -> Union[str, bytes]:
         return raw
 
 
+def _decoded(space: str, map: str, raw: bytes) -> Any:
+    """Decodes a value in the form that its map stores."""
+    return _plain_value(raw) if (space, map) == _STORE else _value(raw)
+
+
 def _read_back(space: str, put: dict[str, Any]) -> Any:
     """Returns the value that a read gets after a put."""
     return _plain_value(_raw(_plain(put))) if (space, put["map"]) == _STORE else _value(_raw(put))
@@ -139,14 +144,17 @@ def _key_field(name: str, key: str) -> dict[str, str]:
     return {name + "_bytes": base64.b64encode(raw).decode()}
 
 
+def _refuse_constant(word: str) -> Any:
+    raise ValueError(word)
+
+
+_decode = json.JSONDecoder(parse_constant=_refuse_constant).decode
+
+
 def _value(raw: bytes) -> Any:
     """Decodes a stored value. It stays bytes if it is no JSON, or if it is too deep or too long for Python."""
-
-    def wrong(word: str) -> Any:
-        raise ValueError(word)
-
     try:
-        return json.loads(raw.decode(), parse_constant=wrong)
+        return _decode(raw.decode())
     except (ValueError, RecursionError):
         return raw
 
