@@ -5,7 +5,7 @@ package replicated
 import "sync/atomic"
 
 // An entry is a value of a key. Most programs read few of the values that come, so a table reuses replaced entries that
-// no reader has claimed. A claimed entry never changes, except that it becomes visible or own.
+// no reader has claimed. A claimed entry never changes, except in its atomic fields.
 //
 // A reader claims an entry before it uses a field that is not atomic. While the reader holds the view, the table
 // replaces no entry, so the claim succeeds. Peek holds no lock: see [slot.visible].
@@ -16,9 +16,10 @@ type entry[V any] struct {
 	value     V                        // only in the state entryDecoded
 	version   uint64
 	state     atomic.Uint32
-	deleted   bool        // the key is gone
-	isOwn     atomic.Bool // it is the encoding of a V by an Update of this program, so a V holds all of it
-	permanent bool        // the daemon has said that only a write ends it
+	decodings atomic.Uint32 // by table.read
+	isOwn     atomic.Bool   // it is the encoding of a V by an Update of this program, so a V holds all of it
+	deleted   bool          // the key is gone
+	permanent bool          // the daemon has said that only a write ends it
 }
 
 // The states of an entry. Only the table changes an unclaimed entry to spare and back.

@@ -13,7 +13,7 @@ import (
 )
 
 // pairs is a map whose values are the number of their key and their version. Callers cannot share a slice, so each
-// read decodes the entry.
+// read claims the entry.
 type pairs struct {
 	*table[[]uint64]
 	objects []*object

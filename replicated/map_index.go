@@ -60,7 +60,7 @@ func (x *index[V]) takeHashed(hash uint64, key []byte) *slot[V] {
 	if s == nil {
 		s = &slot[V]{key: string(key)}
 		c := table.Load()
-		if c == nil || c.used >= len(c.slots)/4*3 {
+		if c == nil || c.used >= c.capacity() {
 			c = c.copy()
 			table.Store(c)
 		}
@@ -70,6 +70,22 @@ func (x *index[V]) takeHashed(hash uint64, key []byte) *slot[V] {
 		table.Load().dead--
 	}
 	return s
+}
+
+// capacity returns the number of keys that fit into the index before it grows.
+func (x *index[V]) capacity() (keys int) {
+	for i := range x.tables {
+		keys += x.tables[i].Load().capacity()
+	}
+	return keys
+}
+
+// capacity returns the number of keys that fit into a table, which may be nil.
+func (c *cells[V]) capacity() int {
+	if c == nil {
+		return 0
+	}
+	return len(c.slots) / 4 * 3
 }
 
 // isLarge reports whether the index has thousands of keys, too many for the processor's near caches.

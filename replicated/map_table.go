@@ -19,7 +19,8 @@ import (
 // A table is the contents of a map. Peek takes no lock. The goroutine that reads from the daemon changes it.
 type table[V any] struct {
 	codec  Codec
-	shared bool // callers can have the same value
+	shared bool                  // callers can have the same value
+	copier *statecodec.Copier[V] // for values that are not shared; nil: each reader decodes them
 	view   *view
 	prefix string // of all keys
 
@@ -52,6 +53,7 @@ type step[V any] struct {
 
 func newTable[V any](codec Codec, v *view) *table[V] {
 	t := &table[V]{codec: codec, shared: statecodec.Immutable(reflect.TypeFor[V]()), view: v, watchers: map[*watcher[V]]struct{}{}}
+	t.copier = statecodec.NewCopier[V](codec)
 	t.shown.Store(new(index[V]))
 	return t
 }
@@ -69,19 +71,23 @@ func (t *table[V]) decode(data []byte) (v V, err error) {
 
 // get returns the value of an entry, which belongs to the caller.
 func (t *table[V]) get(e *entry[V]) (V, error) {
-	if e.state.Load() != entryDecoded {
+	switch {
+	case e.state.Load() != entryDecoded:
 		return t.decode(e.encoded)
+	case t.shared:
+		return e.value, nil
 	}
-	return e.value, nil
+	v, _ := t.copier.Copy(&e.value)
+	return v, nil
 }
 
 func (t *table[V]) peek(key string) (V, error) {
 	if s := t.shown.Load().find(key); s != nil {
-		if e := s.entry.Load(); e != nil && e.state.Load() == entryDecoded {
+		if e := s.entry.Load(); e != nil && e.state.Load() == entryDecoded && t.shared {
 			return e.value, nil
 		}
 		if e := s.visible(); e != nil {
-			return t.read(s, e)
+			return t.read(key, e)
 		}
 	}
 	var zero V
@@ -91,24 +97,41 @@ func (t *table[V]) peek(key string) (V, error) {
 	return zero, ErrNotFound
 }
 
-// read returns the value of an entry of s, which belongs to the caller. Most programs read few of the values that come,
-// so the first reader decodes a value. If callers can share it, the next one finds it decoded.
-func (t *table[V]) read(s *slot[V], e *entry[V]) (V, error) {
-	if e.state.Load() == entryDecoded {
-		return e.value, nil
+// A table caches a copy only if its slices, maps and pointers need at most maxGrowth times the bytes of the encoded
+// value, plus growthSlack. So the cache is bounded by the size of the map. Each reader decodes a larger value.
+const (
+	maxGrowth   = 8
+	growthSlack = 512
+)
+
+// read is get for the present entry of a key, and caches the value for later readers. Most programs read few of the
+// values that come, so the first reader decodes a value. If callers need copies, the second reader caches it, because a
+// value that is read only once would not repay the copy.
+func (t *table[V]) read(key string, e *entry[V]) (V, error) {
+	v, err := t.get(e)
+	switch {
+	case err != nil || e.state.Load() == entryDecoded:
+	case t.shared:
+		t.cache(key, e, v)
+	case t.copier != nil && e.decodings.Add(1) == 2:
+		if own, bytes := t.copier.Copy(new(v)); bytes <= maxGrowth*len(e.encoded)+growthSlack {
+			t.cache(key, e, own)
+		}
 	}
-	v, err := t.decode(e.encoded)
-	if !t.shared || err != nil {
-		return v, err
-	}
+	return v, err
+}
+
+// cache replaces an entry with one that also has the decoded value, unless the key has another entry by now.
+func (t *table[V]) cache(key string, e *entry[V], v V) {
 	decoded := newEntry[V](len(e.encoded)) // an update needs the stored bytes
 	decoded.encoded = append(decoded.encoded[:0], e.encoded...)
 	decoded.value = v
 	decoded.version, decoded.permanent = e.version, e.permanent
 	decoded.isOwn.Store(e.isOwn.Load())
 	decoded.state.Store(entryDecoded)
-	s.entry.CompareAndSwap(e, decoded)
-	return v, nil
+	if s := t.shown.Load().find(key); s != nil {
+		s.entry.CompareAndSwap(e, decoded)
+	}
 }
 
 // find returns the slot and the entry of a key. Without one, the slot is nil and the entry empty. The caller holds the
@@ -143,7 +166,7 @@ func (t *table[V]) current(key string) (v V, e *entry[V], err error) {
 	s, e := t.find(key)
 	t.view.RUnlock()
 	if s != nil {
-		v, err = t.read(s, e)
+		v, err = t.read(key, e)
 	}
 	return v, e, err
 }
@@ -315,8 +338,10 @@ func (t *table[V]) all() []change[V] {
 	return t.allLocked()
 }
 
-func (t *table[V]) allLocked() (out []change[V]) {
-	for s, e := range t.shown.Load().all() {
+func (t *table[V]) allLocked() []change[V] {
+	shown := t.shown.Load()
+	out := make([]change[V], 0, shown.capacity())
+	for s, e := range shown.all() {
 		if !e.deleted {
 			e.claim()
 			out = append(out, change[V]{s.key, e})

@@ -415,7 +415,7 @@ func (t TxMap[V]) get(key string) (v V, err error) {
 	case slot == nil:
 		return v, ErrNotFound
 	}
-	return t.m.table.read(slot, e)
+	return t.m.table.read(key, e)
 }
 
 // Put sets the value of a key. If the value cannot be stored, the transaction has no effect, and Transact returns the

@@ -15,7 +15,7 @@
 //	utc.go       the times of operations        stream.go   JSON in pieces
 //	unknown.go   fields that a type lacks       methods.go  optional methods with a wrong signature
 //	zone.go      times in named zones           hosts.go    times and floats that differ between hosts
-//	filled.go    the fields that have values
+//	filled.go    the fields that have values    copier.go   copies of decoded values
 package statecodec
 
 import (
