@@ -130,6 +130,20 @@ func (x *index[V]) prefetch(hashes []uint64) (sum byte) {
 	return sum
 }
 
+// prefetchChanges loads the keys and entries that a reader is about to use, so that their cache misses overlap. The
+// result and the directive keep the compiler from dropping the loads.
+//
+//go:noinline
+func prefetchChanges[V any](changes []change[V]) (sum byte) {
+	for _, c := range changes {
+		c.entry.state.Load()
+		if c.key != "" {
+			sum += c.key[0]
+		}
+	}
+	return sum
+}
+
 // remove notes that the key of a slot is gone. Readers can still find the slot.
 func (x *index[V]) remove(s *slot[V]) {
 	table := &x.tables[maphash.String(seed, s.key)%indexTables]
