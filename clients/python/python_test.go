@@ -39,6 +39,33 @@ func interpreter(t testing.TB) string {
 	return path
 }
 
+// interpreters returns a program for each supported version of Python that is in the PATH, or installed by pyenv.
+func interpreters(t testing.TB) map[string]string {
+	t.Helper()
+	const script = "import ssl, sys; assert sys.version_info >= (3, 9); print('%d.%d' % sys.version_info[:2])"
+	candidates := []string{interpreter(t)}
+	folders := append(filepath.SplitList(os.Getenv("PATH")), os.ExpandEnv("$HOME/.pyenv/versions/*/bin"))
+	for _, folder := range folders {
+		for _, name := range []string{"python3.9", "python3.[1-9][0-9]"} {
+			found, _ := filepath.Glob(filepath.Join(folder, name))
+			if filepath.Base(folder) != "shims" { // those scripts are slow, and fail for the inactive versions
+				candidates = append(candidates, found...)
+			}
+		}
+	}
+	programs := map[string]string{}
+	for _, program := range candidates {
+		if programs[strings.TrimPrefix(filepath.Base(program), "python")] != "" {
+			continue
+		}
+		version, err := interop.Command(t, program, "-S", "-c", script).Output()
+		if err == nil {
+			programs[strings.TrimSpace(string(version))] = program
+		}
+	}
+	return programs
+}
+
 // python returns a command that runs Python. It writes nothing beside the source (-B), and it has no packages of the
 // machine (-S), because the client needs only the standard library.
 func python(t testing.TB, args ...string) *exec.Cmd {
@@ -65,35 +92,47 @@ func TestUnits(t *testing.T) {
 		return d.ListenAddrs()[0].String()
 	}
 	alone := testdaemon.OnSockets(t).WithDefaultTimers().Start(daemon.Config{Name: "a", Voters: []string{"a", "b", "c"}})
-	withTLS := dir + "," + secure(false) + "," + secure(true)
 	files, err := filepath.Glob("test_*.py")
 	if err != nil || len(files) == 0 {
 		t.Fatal("no tests: ", err)
 	}
 	// The programs mostly wait, so all run at once. With t.Parallel, only as many would run as there are processors.
 	var started []func()
-	for _, daemons := range []int{3, 1} {
-		_, addrs := interop.Cluster(t, daemons)
-		for _, file := range files {
-			module := strings.TrimSuffix(file, ".py")
-			cmd := python(t, "-W", "error", "-m", "unittest", "-v", module)
-			cmd.Env = append(os.Environ(), "EVENSONG_DAEMONS="+strings.Join(addrs, ","), "EVENSONG_TLS="+withTLS, "EVENSONG_MINORITY="+alone.ListenAddrs()[0].String())
-			var out bytes.Buffer
-			cmd.Stdout, cmd.Stderr = &out, &out
-			if err := cmd.Start(); err != nil {
-				t.Fatal(err)
-			}
-			started = append(started, func() {
-				t.Run(fmt.Sprintf("%s, daemons %d", module, daemons), func(t *testing.T) {
-					if err := cmd.Wait(); err != nil {
-						t.Fatalf("%v\n%s", err, out.String())
-					}
-					if strings.Contains(out.String(), "skipped") {
-						t.Errorf("a test was skipped:\n%s", out.String())
-					}
-				})
-			})
+	var withTLS string
+	start := func(name, program, module string, addrs []string) {
+		cmd := interop.Command(t, program, "-B", "-S", "-W", "error", "-m", "unittest", "-v", module)
+		cmd.Env = append(os.Environ(), "EVENSONG_DAEMONS="+strings.Join(addrs, ","), "EVENSONG_TLS="+withTLS,
+			"EVENSONG_MINORITY="+alone.ListenAddrs()[0].String())
+		var out bytes.Buffer
+		cmd.Stdout, cmd.Stderr = &out, &out
+		err := cmd.Start()
+		if err != nil {
+			t.Fatal(err)
 		}
+		started = append(started, func() {
+			t.Run(module+", "+name, func(t *testing.T) {
+				err := cmd.Wait()
+				if err != nil {
+					t.Fatalf("%v\n%s", err, out.String())
+				}
+				if strings.Contains(out.String(), "skipped") {
+					t.Errorf("a test was skipped:\n%s", out.String())
+				}
+			})
+		})
+	}
+	var addrs []string
+	for _, daemons := range []int{3, 1} {
+		_, addrs = interop.Cluster(t, daemons)
+		withTLS = dir + "," + secure(false) + "," + secure(true) // the two runs of a test would share names and groups
+		for _, file := range files {
+			if file != "test_signals.py" {
+				start(fmt.Sprint("daemons ", daemons), interpreter(t), strings.TrimSuffix(file, ".py"), addrs)
+			}
+		}
+	}
+	for version, program := range interpreters(t) { // the versions handle signals at different steps
+		start("Python "+version, program, "test_signals", addrs)
 	}
 	for _, wait := range started {
 		wait()

@@ -14,9 +14,9 @@ from typing import Any, Callable, Coroutine
 import evensong
 import test_space
 from evensong import AsyncSpace, Code, DataError, Error
-from evensong._bells import _TaskBell
 from evensong._copies import _Copy
 from evensong._native import _KEPT
+from evensong._worker import _Job
 from test_evensong import DAEMONS, NOWHERE, WAIT
 from test_roamer import Proxy
 
@@ -153,7 +153,7 @@ class TestAsyncSpace(test_space.Spaces):
             async with s.lock("l", timeout=0):
                 self.assertEqual(len([e async for e in s.entries("lock:l")]), 1)
 
-        wakes = unittest.mock.patch.object(_TaskBell, "_wake", autospec=True, side_effect=_TaskBell._wake)
+        wakes = unittest.mock.patch.object(_Job, "wake", autospec=True, side_effect=_Job.wake)
         changes = unittest.mock.patch.object(_Copy, "change", autospec=True, side_effect=_Copy.change)
         with wakes as woken, changes as changed:
             self.play(test)

@@ -69,6 +69,7 @@ class TestIterators(test_ranges.Doors):
                 await s.put("m", "k", 1)
                 self.assertEqual((await step).value, 1)
                 await watch.aclose()
+                await s.get("m", "k")  # the worker handles it after the end of the watch
                 self.assertEqual((s._engine._copies, [e async for e in watch]), ({}, []))
 
         asyncio.run(run())

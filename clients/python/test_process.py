@@ -1,5 +1,5 @@
 # SPDX-License-Identifier: Apache-2.0
-"""What happens to a process: fork, pickling, interrupts."""
+"""What happens to a process: fork and pickling."""
 
 from __future__ import annotations
 
@@ -8,9 +8,7 @@ import contextlib
 import copy
 import os
 import pickle
-import random
 import signal
-import socket
 import sys
 import threading
 import time
@@ -19,15 +17,13 @@ import typing
 import unittest
 import unittest.mock
 import warnings
-from typing import Any, Callable, Iterator
+from typing import Any, Callable
 
 import evensong
 import test_space
 from evensong import Code, DataError, Error
 from evensong._fork import _parent_sockets
-from evensong._sockets import _send_frame
 from test_evensong import DAEMONS, WAIT
-from test_roamer import STEP, Proxy
 
 
 class TestPickle(unittest.TestCase):
@@ -203,78 +199,6 @@ class TestFork(test_space.Spaces):
         finally:
             os.close(r)
             os.close(w)
-
-
-@contextlib.contextmanager
-def interrupt_after(seconds: float) -> Iterator[None]:
-    old = signal.signal(signal.SIGALRM, signal.default_int_handler)
-    try:
-        signal.setitimer(signal.ITIMER_REAL, seconds)
-        yield
-    finally:
-        signal.setitimer(signal.ITIMER_REAL, 0)
-        signal.signal(signal.SIGALRM, old)
-
-
-@unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
-@unittest.skipUnless(hasattr(signal, "setitimer"), "this system has no timers with signals")
-class TestInterrupts(test_space.Spaces):
-    def test_unsent_change(self) -> None:
-        proxy = Proxy(self, DAEMONS[0], random.Random(), 0)
-        s = self.space(proxy.address)
-        s.put("m", "k", "old")
-        proxy.pause()
-        end = time.monotonic() + WAIT
-        while not s._engine.stalls():
-            self.assertLess(time.monotonic(), end)
-            time.sleep(0.002)
-        with self.assertRaises(KeyboardInterrupt), interrupt_after(0.05):
-            s.put("m", "k", "new")
-        proxy.paused = False
-        s.add("c")
-        self.assertEqual(s.get("m", "k"), "old")
-
-    @unittest.mock.patch("evensong._updates._STUCK", 0.1)
-    def test_at_each_call(self) -> None:
-        """Wherever an interrupt hits a lock, no entry stays behind, and each later change counts once."""
-        s, left, rounds = self.space(), 0, 0
-
-        def hit(frame: Any, event: str, _: object) -> None:
-            """Python handles a signal when a function begins, and after a function in C."""
-            nonlocal left
-            if event in ("call", "c_return") and os.path.dirname(evensong.__file__) in frame.f_code.co_filename:
-                left -= 1
-                if left == 0:
-                    raise KeyboardInterrupt
-
-        while left <= 0:
-            left, rounds = rounds * STEP + 1, rounds + 1
-            with warnings.catch_warnings(), contextlib.suppress(KeyboardInterrupt):
-                warnings.simplefilter("ignore", RuntimeWarning)  # of a coroutine that has not begun
-                sys.setprofile(hit)
-                with s.lock("l", timeout=0):
-                    pass
-            sys.setprofile(None)
-            self.assertEqual(s.add("c"), rounds)
-            self.assertEqual(list(s.entries("lock:l")), [], rounds)
-        self.assertGreater(rounds * STEP, 50)
-
-    def test_half_a_frame(self) -> None:
-        """After half a frame the connection ends, so that no other bytes complete it."""
-        near, far = socket.socketpair()
-
-        def interrupt() -> None:
-            far.recv(1)
-            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGALRM)
-
-        with near, far:
-            send = threading.Thread(target=interrupt)
-            with self.assertRaises(KeyboardInterrupt), interrupt_after(WAIT):
-                send.start()
-                _send_frame(near, bytes(1 << 24))
-            send.join()
-            near.settimeout(0)
-            self.assertRaises(BrokenPipeError, _send_frame, near, b"next")
 
 
 if __name__ == "__main__":

@@ -372,7 +372,7 @@ class TestCuts(unittest.TestCase):
         h.feed(ACCEPT)
 
         class Silent:
-            def recv(self, size: int) -> bytes:
+            def recv(self, size: int, flags: int = 0) -> bytes:
                 raise TimeoutError(errno.ETIMEDOUT, "Connection timed out")
 
             def __getattr__(self, name: str) -> Any:

@@ -54,6 +54,9 @@ def refuse_thread(name: str) -> Iterator[None]:
     assert not refusals, name
 
 
+no_bare_thread = unittest.mock.patch("_thread.start_new_thread", side_effect=RuntimeError("can't start new thread"))
+
+
 @unittest.skipUnless(DAEMONS, "EVENSONG_DAEMONS names no daemon")
 class TestTrouble(test_space.Spaces):
     def silenced(self) -> tuple[evensong.Space, SilentProxy]:
@@ -137,6 +140,8 @@ class TestTrouble(test_space.Spaces):
         async def test() -> None:
             s = evensong.AsyncSpace(DAEMONS[0])
             try:
+                with no_bare_thread, self.assertRaises(RuntimeError):
+                    await s.add("none")
                 with refuse_thread("evensong.Space"), self.assertRaises(RuntimeError):
                     await s.count("none")
                 self.assertEqual(await s.count("none"), 0)
@@ -163,13 +168,18 @@ class TestTrouble(test_space.Spaces):
                 proxy.paused = False
                 self.assertEqual(s.count("none"), 0)
 
+    def test_no_thread_for_turns(self) -> None:
+        data = evensong.Data(self.open(), self.group)
+        with no_bare_thread:
+            self.assertEqual(data.update("m", "k", lambda old: 1), 1)
+
     def test_no_thread_for_a_move(self) -> None:
         proxy = SilentProxy(self)
         with evensong.roam([proxy.address]) as roamer:
             proxy.pause()
             proxy.paused = False
             self.assertIsInstance(roamer.receive(WAIT), evensong.Lost)
-            with refuse_thread("evensong.Roamer"), self.assertRaises(RuntimeError):
+            with no_bare_thread, self.assertRaises(RuntimeError):
                 roamer.receive(WAIT)
             self.assertIsInstance(roamer.receive(WAIT), evensong.Moved)
 

@@ -8,18 +8,16 @@ import contextlib
 import functools
 import json
 import os
-import sys
 import threading
 import unittest
 import unittest.mock
-import warnings
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Callable
 
 import evensong
 import test_space
 from evensong import AsyncSpace, DataError
-from evensong._bells import _TaskBell
+from evensong._bells import _finish, _TaskBell, _ThreadBell
 from evensong._native import _READ
 from evensong._turns import _Lines, _Turn
 from evensong._values import _raw, _refuse_rounding, _stored
@@ -33,6 +31,15 @@ unlimited = unittest.mock.patch("evensong._turns._TURN", 10 * WAIT)
 
 def more(old: Any) -> Any:
     return (old or 0) + 1
+
+
+def settled(lines: _Lines) -> dict[Any, Any]:
+    """Returns the lines when the worker has handled all that was passed to it before."""
+
+    async def copy(_: object) -> dict[Any, Any]:
+        return dict(lines.at)
+
+    return _finish(lines.worker.call(_ThreadBell(), copy))
 
 
 class TestValues(unittest.TestCase):
@@ -87,7 +94,7 @@ class TestLines(unittest.TestCase):
             with self.assertRaises(DataError) as e:
                 await first
             await second
-            self.assertEqual((type(e.exception), e.exception.outcome, lines.at), (DataError, "unanswered", {}))
+            self.assertEqual((type(e.exception), e.exception.outcome, settled(lines)), (DataError, "unanswered", {}))
 
         asyncio.run(main())
 
@@ -118,7 +125,7 @@ class TestTurns(test_space.Spaces):
         for key, call in (("u", lambda: s.update("m", "u", change)), ("t", lambda: s.transact(in_transaction))):
             runs.clear()
             self.together(*[functools.partial(repeat, call)] * 16)
-            self.assertEqual((s.get("m", key), s._lines.at), (160, {}))
+            self.assertEqual((s.get("m", key), settled(s._lines)), (160, {}))
             self.assertLessEqual(len(runs), 250)
 
     @unittest.skipUnless(os.environ.get("EVENSONG_MINORITY"), "EVENSONG_MINORITY names no daemon")
@@ -127,7 +134,7 @@ class TestTurns(test_space.Spaces):
         s = self.space(os.environ["EVENSONG_MINORITY"])
         with unittest.mock.patch.object(s, "_send", wraps=s._send) as send:
             self.together(*[lambda: self.assertRaises(DataError, s.update, "m", "k", more)] * 8)
-        self.assertEqual((send.call_count < 8, s._lines.at), (True, {}))
+        self.assertEqual((send.call_count < 8, settled(s._lines)), (True, {}))
 
     @unlimited
     def test_shared_read(self) -> None:
@@ -158,7 +165,7 @@ class TestTurns(test_space.Spaces):
 
         self.together(lambda: nest("k", "k", int))
         self.together(lambda: nest("a", "b", both.wait), lambda: nest("b", "a", both.wait))
-        self.assertEqual(([s.get("m", key) for key in "kab"], s._lines.at), ([2, 2, 2], {}))
+        self.assertEqual(([s.get("m", key) for key in "kab"], settled(s._lines)), ([2, 2, 2], {}))
 
     def test_call_through_another_thread(self) -> None:
         s, pending = self.space(), [more]
@@ -168,7 +175,7 @@ class TestTurns(test_space.Spaces):
                 self.together(lambda: s.update("m", "k", pending.pop()))
             return more(old)
 
-        self.assertEqual((s.update("m", "k", change), s._lines.at), (2, {}))
+        self.assertEqual((s.update("m", "k", change), settled(s._lines)), (2, {}))
 
     @unlimited
     def test_fork_in_a_turn(self) -> None:
@@ -209,30 +216,7 @@ class TestTurns(test_space.Spaces):
 
             with self.assertRaises(type(error)) as e:
                 s.update("m", "k", change)
-            self.assertEqual((e.exception, len(runs), s._lines.at), (error, want, {}))
-
-    @unittest.mock.patch.multiple("evensong._turns", _TURN=0.01, _REQUEST=0.01, _NEAR=0.01, _FAR=0.01)
-    def test_interrupt_at_each_call(self) -> None:
-        """Wherever an interrupt hits the turns, the next update ends, and leaves no line."""
-        s, left, rounds = self.space(), 0, 0
-
-        def hit(frame: Any, event: str, _: object) -> None:
-            nonlocal left
-            if event in ("call", "c_return") and frame.f_code.co_filename.endswith("_turns.py"):
-                left -= 1
-                if left == 0:
-                    raise KeyboardInterrupt
-
-        while left <= 0:
-            left = rounds = rounds + 1
-            with warnings.catch_warnings(), contextlib.suppress(KeyboardInterrupt):
-                warnings.simplefilter("ignore", RuntimeWarning)  # of a coroutine that has not begun
-                sys.setprofile(hit)
-                s.update("m", "k", more)
-            sys.setprofile(None)
-            self.together(lambda: s.update("m", "k", more))
-            self.assertEqual(s._lines.at, {}, rounds)
-        self.assertGreater(rounds, 20)
+            self.assertEqual((e.exception, len(runs), settled(s._lines)), (error, want, {}))
 
     def refuse_transactions(self, data: evensong.Data) -> None:
         """Treats a program as one that may only read."""
@@ -383,9 +367,9 @@ class TestTurns(test_space.Spaces):
                 with self.assertRaises(asyncio.TimeoutError):
                     await asyncio.wait_for(s.update("m", "k", more), 0.05)
                 await cancel(waiters[0])
-                self.assertEqual(len(s._lines.at["m", "k"].turns), 3)
+                self.assertEqual(len(settled(s._lines)["m", "k"].turns), 3)
                 await cancel(holder)
-                self.assertEqual((await asyncio.gather(*waiters[1:]), s._lines.at), ([2, 3], {}))
+                self.assertEqual((await asyncio.gather(*waiters[1:]), settled(s._lines)), ([2, 3], {}))
 
         asyncio.run(main())
 

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Iterator
 from typing import Callable, Optional
 
 from ._bells import _TaskBell
@@ -63,24 +63,16 @@ class _Entries(_Iterator):
 
 class _Watch(_Iterator):
     def __init__(self, engine: Callable[[], _Engine], map: str, prefix: str, synced: bool, raw: bool) -> None:
-        self._holder = _hold_feed(engine, map, prefix, synced)
-        self._raw = raw
+        self._present, self._arguments, self._raw = engine, (map, prefix, synced), raw
+        self._opened: Optional[tuple[_Engine, _Feed]] = None
 
     async def _next(self) -> Optional[Entry]:
-        held = await self._holder.__anext__()
-        return await held[0].next_entry(held[1], self._raw)
+        if self._opened is None:
+            engine = self._present()
+            self._opened = engine, engine.feed(self, *self._arguments)
+        return await self._opened[0].next_entry(_TaskBell, self._opened[1], self._raw)
 
     async def _close(self) -> None:
         await super()._close()
-        await self._holder.aclose()
-
-
-async def _hold_feed(
-    present: Callable[[], _Engine], map: str, prefix: str, synced: bool
-) -> AsyncGenerator[tuple[_Engine, _Feed], None]:
-    """Yields the same feed at each step. It never waits, so no cancellation reaches it. It is a generator because the
-    event loop closes a dropped one, whereas __del__ could run while its thread holds the engine's mutex."""
-    engine = present()
-    with engine.feed(_TaskBell(), map, prefix, synced) as feed:
-        while True:
-            yield engine, feed
+        if self._opened is not None:
+            self._opened[0].end_feed(self._opened[1])

@@ -33,6 +33,7 @@ from ._locks import Leader, Lock, _Claim, _leader, _roster_name
 from ._terms import Terms
 from ._turns import _Lines, _Turn
 from ._values import _stored
+from ._worker import _Handle
 
 
 class AsyncTransaction(_Draft):
@@ -41,7 +42,7 @@ class AsyncTransaction(_Draft):
     _is_async = True
 
     def __init__(self, space: AsyncSpace) -> None:
-        super().__init__(space._carry_out, space._engine.owns, lambda places: space._engine.lacks(_TaskBell(), places))
+        super().__init__(space._carry_out, space._owns, lambda places: space._engine.lacks(_TaskBell(), places))
         self._space = space._engine.space
 
     async def get(self, map: str, key: str, default: Any = None) -> Any:
@@ -86,7 +87,6 @@ class AsyncSpace:
     ) -> None:
         self._latest = _Engine(addresses, space, auth, timeout, ssl_context, lease, release_on_exit)
         self._named = bool(space)
-        self._lines = _Lines()
 
     def __del__(self) -> None:
         if hasattr(self, "_latest"):  # the arguments were valid
@@ -100,6 +100,10 @@ class AsyncSpace:
     def _engine(self) -> _Engine:
         self._latest = self._latest.here()
         return self._latest
+
+    @property
+    def _lines(self) -> _Lines:
+        return self._engine.lines
 
     async def __aenter__(self) -> AsyncSpace:
         await self._engine.connect(_TaskBell())
@@ -147,7 +151,7 @@ class AsyncSpace:
     async def update(self, map: str, key: str, change: Callable[[Any], Any]) -> Any:
         """Replaces the value of a key, as Data.update does. change is a plain function. Tasks on one key take turns."""
         turn = _Turn(self._lines, _TaskBell)
-        return _result(await _update(turn, self._carry_out, self._engine.owns, map, key, change))
+        return _result(await _update(turn, self._carry_out, self._owns, map, key, change))
 
     async def transact(self, change: Callable[[AsyncTransaction], Awaitable[_Result]]) -> _Result:
         """Makes all changes of the async function change, or none, as Data.transact does."""
@@ -197,19 +201,21 @@ class AsyncSpace:
 
     @contextlib.asynccontextmanager
     async def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> AsyncIterator[Lock]:
-        claim = _Claim(self._engine, _TaskBell(), kind, name, holder)
+        claim, handle = _Claim(self._engine, _TaskBell(), kind, name, holder), _Handle()
         try:
-            lock = await claim.take(timeout)
+            lock = await claim.take(timeout, handle)
             with _cancel_at_loss(claim):
                 yield lock
-            await claim.finish()
         except Exception:
-            claim.leave()
-            await claim.left()
+            await claim.release(is_done=False)
             raise
+        else:
+            await claim.release(is_done=True)
         finally:
-            claim.leave()  # a canceled task does not wait for the removal
-        await claim.left()
+            claim.abandon()  # a canceled task does not wait for the removal
+
+    async def _owns(self, place: tuple[str, str], version: int) -> bool:
+        return await self._engine.owns(_TaskBell, place, version)
 
     async def _carry_out(self, request: dict[str, Any]) -> dict[str, Any]:
         return _done(await self._send(request))

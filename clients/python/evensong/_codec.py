@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Optional
 
 from ._arguments import _bytes, _number, _text
-from ._errors import Code, Error
+from ._errors import Code, Error, _is_interrupt
 from ._events import _LEVELS, Cause, Event, Message, Rejected, Request, SelfLeave, Service, Transition, View
 
 # The version that this library reports: a 4.4.0 client, whose protocol it speaks (2.1).
@@ -194,8 +194,9 @@ class Decoder:
                     },
                 )
                 return message
-        except (struct.error, KeyError):
-            pass
+        except (struct.error, KeyError) as e:
+            if _is_interrupt(e):
+                raise
         return self._any()
 
     def _any(self) -> Optional[Event]:
@@ -306,10 +307,11 @@ class Decoder:
 
 
 def _service(service: int) -> int:
-    level = _number("service", service, "evensong.Service.SAFE, for example") & _LEVELS
-    if level == 0 or level & (level - 1) or service & ~(_LEVELS | Service.SELF_DISCARD | 0x70000000):
+    service = int(_number("service", service, "evensong.Service.SAFE, for example"))  # operators of flags are slow
+    level = service & _LEVELS
+    if level == 0 or level & (level - 1) or service & ~(_LEVELS | int(Service.SELF_DISCARD) | 0x70000000):
         raise Error(Code.ILLEGAL_SERVICE, "%#x: use one level, optionally with SELF_DISCARD" % service)
-    return int(service)
+    return service
 
 
 def _group(name: str) -> str:

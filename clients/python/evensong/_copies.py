@@ -17,6 +17,8 @@ from ._native import _COUNTER, _MAP, _native_name, _native_range
 
 # The most bytes that may wait for a loop over watch.
 _BEHIND = 8 << 20
+# The bytes of changes that the loop gets at a time. They do not count against _BEHIND.
+_BATCH = 16 << 10
 
 # The flags of OPEN (7.3).
 _RANGE, _MARKS, _BLOCKER = 1, 2, 4
@@ -128,6 +130,8 @@ class _Feed(_Copy):
         self.bell = bell
         self._owes_mark = synced  # the loop wants a mark after the first entries
         self.changes: deque[tuple[str, int, Optional[bytes]]] = deque()
+        self.taken: deque[tuple[str, int, Optional[bytes]]] = deque()  # only the loop removes them, without the mutex
+        self.finalizer: object = None  # drops the feed
         self._size = 0  # of changes
         self._allowance = 0  # the part of _size that came as a whole copy: the loop had no time to keep up with it
 
@@ -154,12 +158,14 @@ class _Feed(_Copy):
             self._allowance = max(self._allowance, _cost(key, value))  # a value of etcd's clients can exceed _BEHIND
             self.bell.ring()
 
-    def take(self) -> tuple[str, int, Optional[bytes]]:
-        """Removes the oldest change, and returns it."""
-        key, version, value = self.changes.popleft()
-        self._size -= _cost(key, value)
+    def take(self) -> None:
+        """Moves the oldest changes to taken."""
+        least = self._size - _BATCH
+        while self.changes and self._size > least:
+            key, _, value = change = self.changes.popleft()
+            self.taken.append(change)
+            self._size -= _cost(key, value)
         self._allowance = min(self._allowance, self._size)
-        return key, version, value
 
     def _check_backlog(self) -> None:
         if self._size - self._allowance > _BEHIND:
@@ -179,6 +185,7 @@ class _Roster(_Copy):
     def __init__(self, name: str) -> None:
         super().__init__(name)
         self.versions = OrderedDict()
+        self._first = ""
         self.bells: dict[str, _Bell] = {}  # of this program's callers, by the keys of their entries
         self.blocks: dict[str, Callable[[], bool]] = {}  # by the holder's key: whether the caller is in its block
         self.own_prefix = secrets.token_hex(5)  # begins those keys; a collision only costs traffic
@@ -188,8 +195,11 @@ class _Roster(_Copy):
         return self._request(space, epoch, _RANGE | _BLOCKER)
 
     def first(self) -> str:
-        """Returns the key that holds the lock, or an empty one if the copy does not have it."""
-        return "" if _BLOCKER_KEY in self.versions else next(iter(self.versions), "")
+        """Returns the key that holds the lock, or an empty one if the copy does not have it. It needs no mutex."""
+        return self._first
+
+    def _find_first(self) -> None:
+        self._first = "" if _BLOCKER_KEY in self.versions else next(iter(self.versions), "")
 
     def ring(self, key: str) -> None:
         bell = self.bells.get(key)
@@ -209,12 +219,14 @@ class _Roster(_Copy):
 
     def _sort(self) -> None:
         self.versions = OrderedDict(sorted(self.versions.items(), key=lambda entry: (entry[1], entry[0])))
+        self._find_first()
         for key in list(self.bells):
             self.ring(key)
 
     def show(self, key: str, version: int, value: Optional[bytes]) -> None:
         self.versions.pop(key, None)  # a put moves the key to the end
         super().show(key, version, value)
+        self._find_first()
         self.ring(key)
         self.ring(self.first())
 

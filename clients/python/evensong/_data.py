@@ -6,6 +6,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import dataclasses
+import os
 import time
 from collections.abc import Iterable, Iterator
 from typing import Any, Callable, Optional, TypeVar, Union
@@ -13,7 +14,7 @@ from typing import Any, Callable, Optional, TypeVar, Union
 from ._arguments import _TTL, _number, _text, _ttl, _wrong
 from ._bells import _finish, _ThreadBell
 from ._drafts import _Ask, _Draft, _Lacks, _result, _retry, _update
-from ._errors import Code, DataError, Error, UnknownOutcome
+from ._errors import Code, DataError, Error, UnknownOutcome, _is_interrupt
 from ._roamer import Roamer
 from ._session import Session, _Unanswered
 from ._turns import _Lines, _Turn
@@ -225,7 +226,11 @@ class Data:
         self._session = session
         self._space = _text("space", space) or "main"
         self._named = bool(space)
-        self._lines = _Lines()
+        self._all_lines: dict[int, _Lines] = {}  # by process: a forked child must not wait for its parent's threads
+
+    @property
+    def _lines(self) -> _Lines:
+        return self._all_lines.get(os.getpid()) or self._all_lines.setdefault(os.getpid(), _Lines())
 
     def get(self, map: str, key: str, default: Any = None, *, raw: bool = False) -> Any:
         """Returns the value of a key, or default if there is none. It includes all changes that were done before."""
@@ -313,7 +318,7 @@ class Data:
             return int(self._ask(do="get", counter=counter)["value"])
         return 0
 
-    def _owns(self, place: tuple[str, str], version: int) -> bool:
+    async def _owns(self, place: tuple[str, str], version: int) -> bool:
         """Reports whether an entry is an ephemeral one of this program. A session has none."""
         return False
 
@@ -339,6 +344,8 @@ class Data:
             try:
                 session = self._session._present(until)
             except TimeoutError as e:
+                if _is_interrupt(e):
+                    raise
                 raise DataError("unanswered", "nothing was changed: %s" % e) from e
             try:
                 return session._request(request, until)

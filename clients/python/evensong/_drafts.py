@@ -18,7 +18,7 @@ _Ask = Callable[[dict[str, Any]], Awaitable[dict[str, Any]]]
 # Reports whether keys and counters are all missing at one moment.
 _Lacks = Callable[[list[_Place]], Awaitable[bool]]
 # Reports whether a key has an ephemeral entry of this program with a version. Version 0: one is about to return.
-_Owns = Callable[[_Place, int], bool]
+_Owns = Callable[[_Place, int], Awaitable[bool]]
 # The result of a function, or its exception. A coroutine cannot raise StopIteration, so the loop returns both.
 _Ending = tuple[Any, Optional[Exception]]
 
@@ -244,7 +244,7 @@ class _Draft:
             raise e from error
 
     async def _commit(self, turn: _Turn) -> bool:
-        if not self._may_commit(turn):
+        if not await self._may_commit(turn):
             return False
         for place, step in self._changes.items():
             if self._is_update(place) and "ttl" not in step and not await self._keep_end(turn, place, step):
@@ -258,7 +258,7 @@ class _Draft:
             return await self._stays_missing(turn, place)
         while True:
             answer = self._answers[place]
-            if self._owns(place, version):
+            if await self._owns(place, version):
                 step["ephemeral"] = True
                 break
             if "ttl" not in answer and "owned" not in answer:
@@ -266,7 +266,7 @@ class _Draft:
             # The function has used up some of the time, and an owner may have gone.
             if (await self._fetch({"map": place[0], "key": place[1]}))[1] != version:
                 return False
-            if self._owns(place, version):  # the program has just restored the entry
+            if await self._owns(place, version):  # the program has just restored the entry
                 continue
             keep = _time_left(place, self._answers[place])
             if keep:
@@ -279,7 +279,7 @@ class _Draft:
     async def _stays_missing(self, turn: _Turn, place: _Place) -> bool:
         """Waits while an ephemeral entry of this program is about to return. A put would make the key permanent."""
         until = time.monotonic() + _RETURN
-        while self._owns(place, 0):
+        while await self._owns(place, 0):
             if time.monotonic() > until:
                 raise DataError("busy", "nothing was changed: the ephemeral %s/%s is not back yet; try again" % place)
             await turn.pause(_EXPIRY_PAUSE)
@@ -287,8 +287,8 @@ class _Draft:
                 return False
         return True
 
-    def _may_commit(self, turn: _Turn) -> bool:
-        return turn.may_commit(self._wants())
+    async def _may_commit(self, turn: _Turn) -> bool:
+        return await turn.may_commit(self._wants())
 
     async def _is_current(self) -> bool:
         """Reports whether all reads still have their versions, at one moment."""
@@ -337,7 +337,7 @@ class _Replacement(_Draft):
         self.put(self._map, self._key, value)
         return value
 
-    def _may_commit(self, turn: _Turn) -> bool:
+    async def _may_commit(self, turn: _Turn) -> bool:
         return True  # it has waited for its turn before the read
 
     def _request(self) -> dict[str, Any]:

@@ -3,17 +3,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import dataclasses
+import functools
 import os
 import ssl
 import struct
-import threading
 import time
 import warnings
-from collections.abc import Iterator, Sequence
-from typing import Any, Optional, Union
+from collections.abc import Sequence
+from typing import Any, Callable, Optional, Union
 
 from ._address import _COMMAS, _SCHEME, _Address
 from ._arguments import _TTL, _patience, _text
@@ -30,10 +29,11 @@ from ._roamer import _Route
 from ._session import _CALL, _Call
 from ._sockets import _context
 from ._terms import _Negotiation
-from ._turns import _Place
+from ._turns import _Lines, _Place
 from ._updates import _change, _Operation
 from ._uwsgi import _refuse_without_threads, _warn_without_threads
 from ._values import _decoded, _raw, _stored
+from ._worker import _Outcome, _Run
 
 
 def _is_host(address: object) -> bool:
@@ -47,7 +47,9 @@ def _is_host(address: object) -> bool:
 
 
 class _Engine(_Reader):
-    """The calls behind Space and AsyncSpace, for one process. The rules of _State for the mutex apply."""
+    """The calls behind Space and AsyncSpace, for one process.
+
+    The program's thread calls the public methods, apart from do. They prepare a request, and pass it to the worker."""
 
     def __init__(
         self,
@@ -72,10 +74,11 @@ class _Engine(_Reader):
         route = _Route(given)
         options = tuple(auth), _patience(timeout), ssl_context
         super().__init__(name, _Negotiation(lease, release_on_exit, route.addresses), route, options)
+        self.lines = _Lines(self.worker)
         self._heirs: dict[int, _Engine] = {}  # in a forked child: its own engine
 
     def here(self) -> _Engine:
-        """Returns the engine of the calling process. The caller does not hold the mutex."""
+        """Returns the engine of the calling process."""
         if not self.owner.forked():
             return self
         asked = self.negotiation
@@ -85,11 +88,20 @@ class _Engine(_Reader):
         heir.closed = self.closed and self._refusal is None
         return self._heirs.setdefault(os.getpid(), heir)  # threads that race get the same one
 
+    async def call(self, bell: _Bell, run: _Run[_Outcome], *arguments: Any) -> _Outcome:
+        """Runs a coroutine in the worker."""
+        try:
+            return await self.worker.call(bell, run, *arguments)
+        finally:
+            self.rest()
+
     async def connect(self, bell: _Bell) -> None:
         """Waits for the first connection. Without one, the space ends."""
+        await self.call(bell, self._await_connection)
+
+    async def _await_connection(self, bell: _Bell) -> None:
         try:
-            with self.mutex:
-                self.start(patient=False)
+            self.start(patient=False)
             await self.wait(bell, lambda: self._connected, None)
             if not self._connected:
                 raise self.over()
@@ -97,8 +109,6 @@ class _Engine(_Reader):
         except BaseException:
             self._stop()
             raise
-        finally:
-            self.rest()
 
     async def _await_grant(self, bell: _Bell) -> None:
         """Waits until the daemon has granted the options. A daemon with a majority gets more time to catch up."""
@@ -114,10 +124,14 @@ class _Engine(_Reader):
         raise DataError("no majority", "nothing was done: " + self._why)
 
     async def close(self, bell: _Bell) -> None:
-        self._stop()
-        if self._thread not in (None, threading.current_thread()):
-            await self._wait(bell, lambda: self._ended, self._end + 1)
-        self.rest()
+        if self._ended:
+            return
+        self.worker.post(self._stop)  # an interrupt of the wait does not withdraw it
+        if self.worker.can_wait():
+            await self.call(bell, self._await_end)
+
+    async def _await_end(self, bell: _Bell) -> None:
+        await self._wait(bell, lambda: not self._is_running(), self._end + 1)
 
     def abandon(self, space: object) -> None:
         """Notes that the program has dropped the space. The garbage collector calls it at any time, in any thread."""
@@ -129,45 +143,41 @@ class _Engine(_Reader):
         """Carries out a request of Data."""
         op = _change(request)
         if op is None:
-            return await self._read(bell, request, until)
-        await self.do(bell, op, until)
+            call = _Call(_CALL + str(next(self._numbers)))
+            return await self.call(bell, self._read, call, call.encode(request), until)
+        await self.call(bell, self.do, op, until)
         number = struct.unpack(">q", op.value)[0] if op.verb == _ADD or op.range else None
         return {"outcome": "done", "version": op.version, "deleted" if op.range else "value": number}
 
     async def put_ephemeral(self, bell: _Bell, map: str, key: str, value: Any) -> int:
         _refuse_without_threads("an ephemeral entry")
         op = _put_ephemeral(map, key, _raw(_for_map(self.space, {"map": map, **_stored(value)})))
-        await self.do(bell, op, time.monotonic() + _ANSWER)
+        await self.call(bell, self.do, op, time.monotonic() + _ANSWER)
         return op.version
 
-    def owns(self, place: _Place, version: int) -> bool:
+    async def owns(self, new_bell: Callable[[], _Bell], place: _Place, version: int) -> bool:
         """Reports whether a key has an ephemeral entry of this program with a version."""
-        with self.mutex:
-            return self._ephemerals.has(place, version)
+        return place in self._ephemerals and await self.call(new_bell(), self._owns, place, version)
+
+    async def _owns(self, _: _Bell, place: _Place, version: int) -> bool:
+        return self._ephemerals.has(place, version)
 
     async def do(self, bell: _Bell, op: _Operation, until: float) -> None:
-        """Carries out a change. If the caller leaves early, the change is not sent afterwards."""
+        """Carries out a change, in the worker. If the caller leaves early, the change is not sent afterwards."""
         op.bell, began = bell, time.monotonic()
         try:
-            with self.mutex:
-                self._calls.add(op)
-                self.start()
-                for place in op.ephemeral:
-                    self._ephemerals.track(*place)
-                self.updates.submit(op)
+            self.start()
+            for place in op.ephemeral:
+                self._ephemerals.track(*place)
+            self.updates.submit(op)
             await self.wait(bell, lambda: op.outcome, min(began + _UNSENT, until))
-            with self.mutex:
-                is_moving = self.updates.moved > began or self.updates.is_traveling(time.monotonic())
-                is_queued = bool(self.updates.sent) and is_moving  # it waits for the send window
-                if self.updates.commits:
-                    until += self.updates.travel_time(op)
+            is_moving = self.updates.moved > began or self.updates.is_traveling(time.monotonic())
+            is_queued = bool(self.updates.sent) and is_moving  # it waits for the send window
             if not op.outcome:
+                until += self.updates.travel_time(op) if self.updates.commits else 0
                 await self.wait(bell, lambda: op.outcome or (op.number == 0 and not is_queued), until)
         finally:
-            with self.mutex:
-                self.updates.withdraw(op)
-                self._calls.discard(op)
-            self.rest()
+            self.updates.withdraw(op)
         if op.refusal is not None:
             raise op.refusal
         if op.outcome == "done":
@@ -180,24 +190,17 @@ class _Engine(_Reader):
         why = "earlier changes of this program are still waiting" if is_queued and self.updates.commits else self._why
         raise self.over() if self.is_over() else DataError("no majority", "nothing was done: " + why)
 
-    async def _read(self, bell: _Bell, request: dict[str, Any], until: float) -> dict[str, Any]:
+    async def _read(self, bell: _Bell, call: _Call, body: bytes, until: float) -> dict[str, Any]:
         """Asks a daemon, and the next one if it is lost."""
-        call = _Call(_CALL + str(next(self._numbers)))
-        body = call.encode(request)
         try:
-            with self.mutex:
-                self._calls.add(call)
-                self.start()
-                self._reads[call.number] = call, body, bell
-                self._ask_daemon(body)
+            self.start()
+            self._reads[call.number] = call, body, bell
+            self._ask_daemon(body)
             await self.wait(bell, lambda: call.answer, time.monotonic() + _UNSENT)
             if not call.answer and self.updates.commits:
                 await self.wait(bell, lambda: call.answer, until)
         finally:
-            with self.mutex:
-                self._reads.pop(call.number, None)
-                self._calls.discard(call)
-            self.rest()
+            self._reads.pop(call.number, None)
         if call.answer:
             return call.answer
         raise self._read_failure()
@@ -212,58 +215,57 @@ class _Engine(_Reader):
     async def lacks(self, bell: _Bell, places: list[_Place]) -> bool:
         """Reports whether keys and counters are all missing at one moment of this call. It needs no right to write.
         That moment is the position of a READY (7.4). After a lost connection, the result is False."""
+        return await self.call(bell, self._lacks, places)
+
+    async def _lacks(self, bell: _Bell, places: list[_Place]) -> bool:
         copies = [_Absence(name, key, bell) for name, key in places]
         request, until = next(self._numbers), time.monotonic() + _ANSWER
         try:
-            with self.mutex:
-                self._calls.add(bell)
-                for each in copies:
-                    self.open(each)
+            for each in copies:
+                self.open(each)
             await self.wait(bell, lambda: all(each.whole or each.fault for each in copies), until)
-            with self.mutex:
-                for each in copies:
-                    if each.fault is not None:
-                        raise each.fault
-                link, self._barriers[request] = self._link, bell
-                self._push(_READ, struct.pack("<I4x", request))
+            for each in copies:
+                if each.fault is not None:
+                    raise each.fault
+            link, self._barriers[request] = self._link, bell
+            self._push(_READ, struct.pack("<I4x", request))
             await self.wait(bell, lambda: request not in self._barriers or self._link is not link, until)
-            with self.mutex:
-                is_ready = request not in self._barriers
-                if self.is_over() or not is_ready and self._link is link:
-                    raise self._read_failure()
-                return is_ready and all(each.lasts() for each in copies)
+            is_ready = request not in self._barriers
+            if self.is_over() or not is_ready and self._link is link:
+                raise self._read_failure()
+            return is_ready and all(each.lasts() for each in copies)
         finally:
-            with self.mutex:
-                self._barriers.pop(request, None)
-                self._calls.discard(bell)
-                for each in copies:
-                    self.drop(each)
-            self.rest()
+            self._barriers.pop(request, None)
+            for each in copies:
+                self.drop(each)
 
-    @contextlib.contextmanager
-    def feed(self, bell: _Bell, map: str, prefix: str, synced: bool) -> Iterator[_Feed]:
-        """Follows a map for a with block. The caller does not hold the mutex."""
+    def feed(self, handle: object, map: str, prefix: str, synced: bool) -> _Feed:
+        """Returns a feed that begins with next_entry. It ends with end_feed, or when the program drops the handle."""
         _warn_without_threads("a watch")
-        feed = _Feed(_text("map", map), bell, _text("prefix", prefix), synced)
-        try:
-            with self.mutex:
-                self.open(feed)
-            yield feed
-        finally:
-            if not self.owner.forked():
-                with self.mutex:
-                    self.drop(feed)
-                self.rest()
+        feed = _Feed(_text("map", map), _Bell(), _text("prefix", prefix), synced)
+        feed.finalizer = self.worker.finalizer(handle, functools.partial(self.drop, feed))
+        return feed
 
-    async def next_entry(self, feed: _Feed, raw: bool) -> Optional[Entry]:
+    def end_feed(self, feed: _Feed) -> None:
+        self.worker.post(functools.partial(self.drop, feed))
+        self.rest()
+
+    async def _fill(self, bell: _Bell, feed: _Feed) -> None:
+        feed.bell = bell
+        if not feed.number:
+            self.open(feed)
+        await self.wait(bell, lambda: feed.taken or feed.changes or feed.fault, None)
+        feed.take()
+        if feed.fault and not feed.taken:
+            raise feed.fault
+
+    async def next_entry(self, new_bell: Callable[[], _Bell], feed: _Feed, raw: bool) -> Optional[Entry]:
         """Waits for the next change of a map. It returns None when the space is closed."""
         self.owner.check()
-        await self.wait(feed.bell, lambda: feed.changes or feed.fault, None)
-        with self.mutex:
-            if not feed.changes:
-                if feed.fault:
-                    raise feed.fault
-                return None
-            key, version, value = feed.take()
+        if not feed.taken:
+            await self.worker.call(new_bell(), self._fill, feed)
+        if not feed.taken:
+            return None
+        key, version, value = feed.taken.popleft()
         map = feed.name if key else ""  # the marker is JSON in each map: see Entry.synced
         return Entry(key, value if raw or value is None else _decoded(self.space, map, value), version, value is None)

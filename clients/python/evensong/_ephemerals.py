@@ -43,6 +43,10 @@ class _Ephemerals:
     def __len__(self) -> int:
         return len(self._entries)
 
+    def __contains__(self, place: tuple[str, str]) -> bool:
+        """It needs no mutex."""
+        return place in self._entries
+
     def has(self, place: tuple[str, str], version: int) -> bool:
         """Reports whether an entry has a version. For version 0, it reports whether the entry is about to return."""
         entry = self._entries.get(place)

@@ -32,7 +32,7 @@ class Code(enum.IntEnum):
     MESSAGE_TOO_LONG = -17
 
 
-_CODE_TEXT = {
+_CODE_TEXT: dict[int, str] = {
     Code.ILLEGAL_SPREAD: "invalid daemon address",
     Code.COULD_NOT_CONNECT: "cannot connect",
     Code.REJECT_QUOTA: "the daemon accepts no more sessions",
@@ -67,11 +67,8 @@ class Error(Exception):
     """An error of the daemon or the network. code is one of Code, or an unknown number that the daemon sent."""
 
     def __init__(self, code: int, detail: str = "") -> None:
-        try:
-            self.code: int = Code(code)
-            text = _CODE_TEXT[Code(code)]
-        except ValueError:
-            self.code, text = code, "refused with code %d" % code
+        self.code: int = Code(code) if code in _CODE_TEXT else code
+        text = _CODE_TEXT.get(code) or "refused with code %d" % code
         self.detail = detail
         super().__init__(text + (": " + detail if detail else ""))
 
@@ -101,8 +98,10 @@ def _is_interrupt(e: BaseException) -> bool:
     A handler can raise any class, such as TimeoutError, so only the traceback tells."""
     if not isinstance(e, Exception):
         return True
-    handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
     frames = [frame for frame, _ in traceback.walk_tb(e.__traceback__)]
+    if len(frames) < 2:
+        return False
+    handlers = [getattr(signal.getsignal(number), "__code__", None) for number in signal.valid_signals()]
     return any(frames[i].f_code in handlers or _handles(frames[i], frames[i - 1]) for i in range(1, len(frames)))
 
 

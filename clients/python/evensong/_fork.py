@@ -13,7 +13,7 @@ import time
 import weakref
 from typing import Callable
 
-from ._errors import Code, Error
+from ._errors import Code, Error, _is_interrupt
 
 _parent_sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
@@ -73,7 +73,9 @@ def _claim(fd: int, wait: float = _EXIT_TIME) -> bool:
         try:
             fcntl.lockf(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             return True
-        except (OSError, ValueError):
+        except (OSError, ValueError) as e:
+            if _is_interrupt(e):
+                raise
             if time.monotonic() >= until:
                 return False
             time.sleep(0.005)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import copy
 import dataclasses
 import inspect
 import json
@@ -16,10 +17,10 @@ import socket
 import time
 from collections.abc import Iterable
 from types import FrameType
-from typing import Any, Optional
+from typing import Any, Callable, Optional
 
 from ._arguments import _text, _until
-from ._bells import _Bell, _TaskBell
+from ._bells import _Bell, _finish, _TaskBell, _ThreadBell
 from ._copies import _Roster
 from ._data import Entry
 from ._engine import _Engine
@@ -28,6 +29,7 @@ from ._link import _UNSENT
 from ._native import _CANCEL
 from ._updates import _ephemeral_change, _Operation
 from ._uwsgi import _warn_without_threads
+from ._worker import _Block, _Job
 
 # The longest wait for the removal of an entry, in seconds: of a holder, and of a caller that has given up.
 _RELEASE, _RETREAT = 3.0, 0.25
@@ -103,12 +105,13 @@ def _current_task() -> object:
 
 
 class _Claim:
-    """One call of lock or lead. The caller of a private method holds the mutex of the engine."""
+    """One call of lock or lead. The program's thread calls the public methods, and the worker the others."""
 
     def __init__(self, engine: _Engine, bell: _Bell, kind: str, name: str, holder: str) -> None:
-        self._engine, self._bell, self._kind, self._name = engine, bell, kind, name
+        self._engine, self._caller, self._kind, self._name = engine, bell, kind, name
         self._value = json.dumps(_text("holder", holder) or "%s %d" % (socket.gethostname(), os.getpid())).encode()
         self._roster = _Roster(_roster_name(kind, name))  # until the call finds one to share
+        self._bell = _Bell()  # of the job that waits for the lock
         self._key = ""
         self._put = _Operation(_CANCEL, "", b"")  # of the entry; this one is never sent
         self._removal: Optional[_Operation] = None
@@ -116,98 +119,110 @@ class _Claim:
         self._taken = False
         self._block: Optional[FrameType] = None  # the function with the holder's block
         self._task = _current_task() if isinstance(bell, _TaskBell) else None
+        self._finalizer: object = None
         self.lost = False  # the program has learned of the loss, so the lock never comes back
 
-    async def take(self, timeout: Optional[float]) -> Lock:
-        """Waits until the entry is the first one. A timeout of about 0 does not end the attempt at a free lock."""
+    async def take(self, timeout: Optional[float], handle: object) -> Lock:
+        """Waits for the lock. If the program drops the handle, the worker gives the lock up."""
         _warn_without_threads("a lock" if self._kind == "lock" else "an election")
         engine, until = self._engine, _until(timeout)
-        once = timeout is not None and timeout < _INSTANT
-        began = time.monotonic()
+        if until is None:
+            self._refuse_nesting()
+        self._block, self._finalizer = _block_frame(), engine.worker.finalizer(handle, self._give_up)
+        token = await engine.worker.call(self._caller, self._take, until, timeout is not None and timeout < _INSTANT)
+        return Lock(self, token)
+
+    async def _take(self, bell: _Bell, until: Optional[float], once: bool) -> int:
+        """Waits until the entry is the first one, and returns its token. A single attempt outlasts until."""
+        engine, began, self._bell = self._engine, time.monotonic(), bell
         grace = began + _UNSENT if once else until
-        with engine.mutex:
-            if until is None:
-                self._refuse_nesting()
-            self._join()
+        self._join()
         while True:
-            await engine.wait(self._bell, self._is_settled, until)
-            await engine.wait(self._bell, lambda: self._is_settled() or self._is_blocked(), grace)
+            await engine.wait(bell, self._is_settled, until)
+            await engine.wait(bell, lambda: self._is_settled() or self._is_blocked(), grace)
             engine.owner.check()
-            with engine.mutex:
-                if engine.is_over():
-                    raise engine.over()
-                if self._put.outcome not in ("", "done", "unknown"):
-                    raise self._put.failure()
-                if self._put.outcome and self._roster.fault is not None:
-                    raise self._roster.fault
-                if self._holds():
-                    self._taken = True
-                    self._block = _block_frame()
-                    self._roster.blocks[self._key] = self._encloses_caller
-                    return Lock(self, engine.epoch + self._roster.versions[self._key])
-                now = time.monotonic()
-                if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
-                    grace = max(grace, engine.withheld + _UNSENT)
-                if once and grace is not None:  # the attempt takes several commits
-                    grace = max(grace, began + _UNSENT + engine.negotiation.pause)
-                if until is not None and grace is not None and now >= (until if self._is_blocked() else grace):
-                    raise TimeoutError(self._obstacle())
-                if self._is_gone():
-                    self._leave()
-                    self._join()
+            if engine.is_over():
+                raise engine.over()
+            if self._put.outcome not in ("", "done", "unknown"):
+                raise self._put.failure()
+            if self._put.outcome and self._roster.fault is not None:
+                raise self._roster.fault
+            if self._holds():
+                self._taken = True
+                self._roster.blocks[self._key] = self._encloses_caller
+                return engine.epoch + self._roster.versions[self._key]
+            now = time.monotonic()
+            if once and grace is not None and engine.withheld:  # the attempt waits out the leases of earlier data
+                grace = max(grace, engine.withheld + _UNSENT)
+            if once and grace is not None:  # the attempt takes several commits
+                grace = max(grace, began + _UNSENT + engine.negotiation.pause)
+            if until is not None and grace is not None and now >= (until if self._is_blocked() else grace):
+                raise TimeoutError(self._obstacle())
+            if self._is_gone():
+                self._leave()
+                self._join()
 
     def held(self) -> bool:
         if self._engine.owner.forked():
             return False
-        with self._engine.mutex:
-            self.lost = self.lost or not self._holds()
-            return not self.lost
+        if not self._holds():
+            self.lost = True
+        return not self.lost
 
     async def await_loss(self, bell: _Bell) -> None:
         """Returns when the lock is lost. Another task calls it, with a bell of its own."""
-        with self._engine.mutex:
-            self._roster.bells[self._key] = bell
+        await self._engine.worker.call(bell, self._await_loss)
+
+    async def _await_loss(self, bell: _Bell) -> None:
         while self.held():
+            self._roster.bells[self._key] = bell
             until = min(self._engine.until, time.monotonic() + _RESUME)
             await self._engine.wait(bell, lambda: not self._holds(), until)
 
-    async def finish(self) -> None:
-        """Releases the lock after its block. It raises DataError unless the program has held it all the time."""
+    async def release(self, is_done: bool) -> None:
+        """Removes the entry, and waits a short time for that. After a block that is done, it raises DataError unless
+        the program has held the lock all the time."""
         engine = self._engine
-        if engine.owner.forked():
-            return
-        with engine.mutex:
-            kept = not self.lost and self._holds()
-            doubtful = not kept and not self.lost and not self._is_gone()
-        if doubtful:
+        try:
+            if not engine.owner.forked() and engine.worker.can_wait():
+                await engine.call(self._caller, self._release, is_done)
+        finally:
+            self.abandon()
+
+    def abandon(self) -> None:
+        """Removes the entry, without waiting. It may be repeated."""
+        self.lost = True
+        if self._finalizer is not None:
+            self._engine.worker.post(self._give_up)
+
+    async def _release(self, bell: _Bell, is_done: bool) -> None:
+        kept = not is_done or not self.lost and self._holds()
+        if not kept and not self.lost and not self._is_gone():
             # Only the lease is over, perhaps because the interpreter was busy. If the daemons still have the entry,
             # no other program has had the lock.
             proof = _ephemeral_change(self._roster.name, self._key, None, self._put.version)
             with contextlib.suppress(DataError, Error):
-                await engine.do(self._bell, proof, time.monotonic() + _RELEASE)
+                await self._engine.do(bell, proof, time.monotonic() + _RELEASE)
                 kept = True
-        self.leave()
+        self._give_up()
+        removal = self._removal
+        if removal is not None:  # the engine repeats it until it is done
+            removal.bell = bell
+            await self._engine.wait(bell, lambda: removal and removal.outcome, self._patience)
         if not kept:
             raise self.loss()
 
     def loss(self) -> DataError:
         return DataError("lost", "the %s %r was lost; another program may have taken over" % (self._kind, self._name))
 
-    def leave(self) -> None:
-        """Removes the entry, without waiting. A second call completes one that an interrupt has ended."""
-        if not self._engine.owner.forked():
-            with self._engine.mutex:
-                self._leave()
-
-    async def left(self) -> None:
-        """Waits a short time for the removal. The engine repeats it until it is done."""
-        removal = self._removal
-        if removal is not None and not self._engine.owner.forked():
-            await self._engine.wait(self._bell, lambda: removal and removal.outcome, self._patience)
-        self._engine.rest()
+    def _give_up(self) -> None:
+        if isinstance(self._bell, _Job):
+            self._bell.withdraw()
+        self._leave()
+        self._block = self._task = self._finalizer = None
 
     def _encloses_caller(self) -> bool:
-        """Reports whether the caller is inside the block of this claim, and so prevents the release of the lock.
+        """Reports whether the program's thread is inside the block of this claim, and so prevents its release.
 
         The thread does not tell, because a pool's thread can take a lock for one request, and then wait for it for
         another one. Nor does the stack alone, because an eager task starts on the stack of its creator."""
@@ -219,9 +234,9 @@ class _Claim:
         return frame is not None
 
     def _refuse_nesting(self) -> None:
-        """Raises DataError inside the block of the same lock."""
+        """Raises DataError if the program's thread is inside the block of the same lock."""
         blocks = self._engine.rosters.get(self._roster.name, self._roster).blocks
-        if any(encloses_caller() for encloses_caller in list(blocks.values())):
+        if any(encloses_caller() for encloses_caller in blocks.copy().values()):
             text = "%s %r: this call is inside a block that has it; it would wait for itself"
             raise DataError("invalid", text % (self._kind, self._name))
 
@@ -252,11 +267,10 @@ class _Claim:
             retreat = 0 if engine.stalls() else _RETREAT
             self._patience = min(engine.until, now + _RELEASE) if self._taken else now + retreat
             removal = _ephemeral_change(roster.name, self._key, None)
-            removal.bell, removal.insists = self._bell, True
+            removal.insists = True
             engine.updates.submit(removal)
             self._removal = removal
         roster.blocks.pop(self._key, None)
-        self._block = self._task = None
         roster.bells.pop(self._key, None)
         if not roster.bells:
             if engine.rosters.get(roster.name) is roster:
@@ -264,9 +278,11 @@ class _Claim:
             engine.drop(roster)
 
     def _holds(self) -> bool:
-        """Reports whether the entry is the oldest one, and certainly still there."""
-        first = self._put.outcome == "done" and self._roster.first() == self._key
-        return first and not self._is_gone() and self._engine.has_lease()
+        """Reports whether the entry is the oldest one, and certainly still there.
+
+        It needs no mutex, because it reads the lease first: the reader handles all earlier changes before a renewal."""
+        is_first = self._engine.has_lease() and self._put.outcome == "done" and self._roster.first() == self._key
+        return is_first and not self._is_gone()
 
     def _is_gone(self) -> bool:
         """Reports whether the entry has ended. It belongs to the registration that has put it."""
@@ -293,3 +309,31 @@ class _Claim:
     def _is_blocked(self) -> bool:
         """Reports whether the lock is known not to be available."""
         return self._engine.stalls() or self._key in self._roster.versions and self._roster.first() != self._key
+
+
+class _Hold(_Block, contextlib.ContextDecorator):
+    """The with block of Space.lock and Space.lead."""
+
+    def __init__(
+        self, engine: Callable[[], _Engine], kind: str, name: str, timeout: Optional[float], holder: str
+    ) -> None:
+        self._engine, self._names, self._timeout = engine, (kind, name, holder), timeout
+        self._claim: Optional[_Claim] = None
+
+    def _recreate_cm(self) -> _Hold:
+        """Gives each call of a decorated function its own block."""
+        return copy.copy(self)
+
+    def __enter__(self) -> Lock:
+        if self._claim is not None:
+            raise RuntimeError("this block was entered before; call %s again" % self._names[0])
+        self._claim = claim = _Claim(self._engine(), _ThreadBell(), *self._names)
+        try:
+            return _finish(claim.take(self._timeout, self.handle()))
+        except BaseException:
+            _finish(claim.release(is_done=False))
+            raise
+
+    def leave(self, kind: Optional[type], *_: object) -> None:
+        if self._claim is not None:
+            _finish(self._claim.release(is_done=kind is None))

@@ -12,9 +12,10 @@ import time
 from collections.abc import Sequence
 from typing import Optional, Union
 
+from ._bells import _Bell, _finish, _ThreadBell
 from ._copies import _Feed
 from ._errors import Code, DataError, Error
-from ._fork import _new_thread, _Owner
+from ._fork import _new_thread
 from ._handshake import Auth
 from ._identity import _Report
 from ._link import (
@@ -55,9 +56,8 @@ class _Reader(_State):
 
     def __init__(self, name: bytes, negotiation: _Negotiation, route: _Route, options: _LinkOptions) -> None:
         super().__init__(name, negotiation)
-        self.owner = _Owner()
+        self.owner = self.worker.owner
         self._preloaded = _before_fork()  # the space was opened in uWSGI's master
-        self._calls: set[object] = set()  # the reads and changes under way
         self._resting = False  # the thread must end, and the next call starts another one
         self._route = route
         self._options = options
@@ -90,25 +90,29 @@ class _Reader(_State):
             thread.start()
             self._thread = thread  # last, so that the next call tries again after a failure
 
+    def _is_running(self) -> bool:
+        return self._thread is not None and not self._ended
+
     def rest(self) -> None:
         """Ends all threads after a call in uWSGI's master, which can fork at any time. Other calls, locks and watches
-        keep them until their own end. The caller does not hold the mutex."""
-        if not self._preloaded or not _before_fork() or self.owner.forked():
+        keep them until their own end. The program's thread calls it."""
+        if not self._preloaded or not _before_fork() or self.owner.forked() or not self.worker.can_wait():
             return
-        with self.mutex:
-            reader = self._thread
-            is_watched = any(isinstance(copy, _Feed) for copy in self._copies.values())
-            is_busy = self._calls or self.rosters or self._bells or is_watched
-            if reader is None or is_busy and not self.closed:
-                return
-            self._resting = True
-            self._push(_PING, bytes(8))  # the answer wakes the reader
+        readers = _finish(self.worker.call(_ThreadBell(), self._begin_rest))
         until = time.monotonic() + _JOIN_TIMEOUT
         while self._resting and time.monotonic() < until:
-            threads = _family(reader)
+            threads = [thread for origin in (*readers, *self.worker.threads) for thread in _family(origin)]
             if not threads or threading.current_thread() in threads:
                 return
             threads[0].join(_TICK)
+
+    async def _begin_rest(self, _: _Bell) -> list[threading.Thread]:
+        """Tells the reading thread to end unless the space is in use, and returns that thread."""
+        is_watched = any(isinstance(copy, _Feed) for copy in self._copies.values())
+        self._resting = self.closed or not (self.worker.jobs or self.rosters or is_watched)
+        if self._resting:
+            self._push(_PING, bytes(8))  # the answer wakes the reader
+        return [] if self._thread is None else [self._thread]
 
     def over(self) -> Union[Error, DataError]:
         """Returns the error of calls while is_over is true."""
@@ -126,21 +130,18 @@ class _Reader(_State):
             self._stop()
 
     def _stop(self) -> None:
-        """Ends the registration and the connection. The caller does not hold the mutex."""
-        with self.mutex:
-            if not self.closed:
-                if self._foreign is None:
-                    self.updates.leave()
-                self._push(_BYE, b"")
-            self._end = time.monotonic() + _CLOSE_TIMEOUT
-            self.closed = True
-            self._ring_all()
+        """Ends the registration and the connection."""
+        if not self.closed:
+            if self._foreign is None:
+                self.updates.leave()
+            self._push(_BYE, b"")
+        self._end = time.monotonic() + _CLOSE_TIMEOUT
+        self.closed = True
+        self._ring_all()
 
     def _run(self, patient: bool) -> None:
         """Follows one daemon after the other. The caller does not hold the mutex."""
-        with self.mutex:
-            if self._thread is not threading.current_thread():
-                return  # an interrupt has ended start, and the next call starts another thread
+        self.worker.insiders.add(threading.get_ident())
         has_failed = True
         try:
             # The program prefers the first address.
@@ -180,6 +181,8 @@ class _Reader(_State):
                     self._ring_all()
                 else:
                     self._end_for_rest()
+                self.worker.nudge()
+            self.worker.insiders.discard(threading.get_ident())
 
     def _end_for_rest(self) -> None:
         self._thread, self._reported, self._silent = None, False, False

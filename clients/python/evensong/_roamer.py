@@ -3,8 +3,10 @@
 
 from __future__ import annotations
 
+import _thread
 import contextlib
 import dataclasses
+import functools
 import random
 import ssl
 import threading
@@ -15,10 +17,11 @@ from typing import Callable, Optional, Union
 
 from ._address import _SECURE_SCHEME, _parse_address
 from ._arguments import _until, _wrong
+from ._bells import _locked, _Waiters
 from ._codec import _group
-from ._errors import Code, Error
+from ._errors import Code, Error, _is_interrupt
 from ._events import Event, Service
-from ._fork import _new_thread, _Owner
+from ._fork import _Owner
 from ._handshake import NULL, Auth
 from ._session import Session, _receive_all, connect
 from ._uwsgi import _warn_without_threads
@@ -144,16 +147,16 @@ class Roamer:
         self._route = route
         self._owner = _Owner(self._inherit)
         self._connect = connect
-        self._changed = threading.Condition()  # guards what follows
-        self._session: Optional[Session] = None  # the present one
-        self._line: deque[Union[Moved, Session]] = deque()  # for receive, in this order, up to the present session
-        self._mover: Optional[threading.Thread] = None  # the thread that connects
+        # No field needs a lock that an interrupt could leave locked, or for which a signal handler could wait.
+        self._changed = _Waiters()
+        self._latest = first
+        self._line: deque[Union[Moved, Session]] = deque([first])  # for receive, in this order, up to the latest
+        self._moving = threading.Lock()  # the thread that connects holds it
+        self._attempt = object()  # that thread replaces it at its end
         self._refusal: Optional[Exception] = None  # the reason for giving up
         self._closed = False
-        self._joining = threading.Lock()  # of _groups; joins and leaves reach the daemon in their order
+        self._joining = threading.RLock()  # of _groups; joins and leaves reach the daemon in their order
         self._groups: dict[str, None] = {}
-        self._arrive(first)
-        self._line.popleft()  # the program knows of the first session
 
     def __enter__(self) -> Roamer:
         return self
@@ -162,39 +165,36 @@ class Roamer:
         self.disconnect()
 
     def __repr__(self) -> str:
-        return "<evensong.Roamer %s>" % ("closed" if self._closed else self._session or "without a session")
+        return "<evensong.Roamer %s>" % ("closed" if self._closed else self.session or "without a session")
 
     @property
     def session(self) -> Optional[Session]:
         """The present session, or None while there is none. Do not close it or receive from it."""
-        return self._session
+        session = self._latest
+        return None if self._closed or session._is_abandoned else session
 
     @property
     def private_group(self) -> str:
         """The name of the present session, or an empty string while there is none."""
-        session = self._session
+        session = self.session
         return session.private_group if session else ""
 
     def join(self, group: str) -> None:
         """Joins a group, and joins it again after each move. While there is no session, the next one joins it."""
         self._owner.check()
-        with self._joining:
-            self._groups[_group(group)] = None
-            self._try(Session.join, group)
+        _locked(self._joining, self._change, Session.join, _group(group))
 
     def leave(self, group: str) -> None:
         """Leaves a group. The Roamer does not join it again after a move."""
         self._owner.check()
-        with self._joining:
-            self._groups.pop(_group(group), None)
-            self._try(Session.leave, group)
+        _locked(self._joining, self._change, Session.leave, _group(group))
 
     def multicast(self, data: bytes, *groups: str, service: int = Service.AGREED, type: int = 0) -> None:
         """Sends a message, as Session.multicast does. If there is no session, or it is lost meanwhile, the message is
         not delivered, and the code of the Error is CONNECTION_CLOSED. The program decides whether to send it again
         later."""
         self._owner.check()
-        session = self._session
+        session = self.session
         if session is None:
             raise _no_session(self._closed)
         session.multicast(data, *groups, service=service, type=type)
@@ -212,22 +212,23 @@ class Roamer:
                 return first
             if first is None:
                 self._present(until)
+                self._changed.wait(lambda: self._line or self._closed, None)  # _arrive is about to fill the line
                 continue
             try:
                 return first.receive(None if until is None else until - time.monotonic())
             except Error as e:
+                if _is_interrupt(e):
+                    raise
                 if self._closed:
                     raise Error(Code.ILLEGAL_SESSION) from e
                 self._give_up(first, e)
-                with self._changed:
-                    self._line.remove(first)
+                self._line.remove(first)
                 return Lost(first._address, e)
 
     def poll(self) -> bool:
         """Reports whether to call receive: an event is there, or receive has to connect to the next daemon."""
         self._owner.check()
-        with self._changed:
-            first = self._line[0] if self._line else None
+        first = next(iter(self._line.copy()), None)
         try:
             return not isinstance(first, Session) or first.poll()
         except Error:
@@ -237,10 +238,9 @@ class Roamer:
         """Returns the socket's file descriptor, for select. It changes when the Roamer moves. Call poll before each
         select, and receive while poll returns True."""
         self._owner.check()
-        with self._changed:
-            for first in self._line:
-                if isinstance(first, Session):
-                    return first.fileno()
+        for first in self._line.copy():
+            if isinstance(first, Session):
+                return first.fileno()
         raise _no_session(self._closed)
 
     def __iter__(self) -> Iterator[RoamerEvent]:
@@ -260,7 +260,7 @@ class Roamer:
 
     def _inherit(self) -> bool:
         """Reports whether a forked child has the session. Threads do not survive a fork, so it starts the watchdog."""
-        session = self._session
+        session = self.session
         if session is None or session._owner.forked():
             return False
         session._start_ticking()
@@ -269,16 +269,17 @@ class Roamer:
     def _close(self, end: Callable[[Session], None]) -> None:
         if self._owner.forked():
             return
-        with self._changed:
-            self._closed = True
-            session, self._session = self._session, None
-            self._changed.notify_all()
-        if session is not None:
-            end(session)
+        self._closed = True  # before the next line, so that _arrive ends a later session
+        self._changed.wake()
+        end(self._latest)
 
-    def _try(self, request: Callable[[Session, str], None], group: str) -> None:
+    def _change(self, request: Callable[[Session, str], None], group: str) -> None:
         """Joins or leaves in the present session. If that is lost, the next one joins the right groups."""
-        session = self._session
+        if request is Session.join:
+            self._groups[group] = None
+        else:
+            self._groups.pop(group, None)
+        session = self.session
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
         if session is not None:
@@ -287,43 +288,40 @@ class Roamer:
 
     def _first(self) -> Union[Moved, Session, None]:
         """Returns what receive has to look at next. It takes a Moved, and leaves a session."""
-        with self._changed:
-            if self._line and isinstance(self._line[0], Moved):
-                return self._line.popleft()
-            return self._line[0] if self._line else None
+        first = self._line[0] if self._line else None
+        return self._line.popleft() if isinstance(first, Moved) else first
 
     def _present(self, until: Optional[float]) -> Session:
         """Returns the present session, or waits for the next one. A thread of its own connects, as that can take longer
         than the caller waits."""
         self._owner.check()
-        with self._changed:
-            while self._session is None:
-                if self._closed:
-                    raise Error(Code.ILLEGAL_SESSION)
-                if self._refusal is not None:
-                    refusal, self._refusal = self._refusal, None
-                    raise refusal
-                if self._mover is None:
-                    mover = _new_thread("evensong.Roamer", self._move)
-                    mover.start()
-                    self._mover = mover  # last, so that the next call tries again after a failure
-                left = None if until is None else until - time.monotonic()
-                if left is not None and left <= 0:
-                    raise TimeoutError("no daemon has accepted a session in time" + self._route.why)
-                self._changed.wait(left)
-            return self._session
+        while True:
+            attempt, session = self._attempt, self.session
+            if session is not None:
+                return session
+            if self._closed:
+                raise Error(Code.ILLEGAL_SESSION)
+            refusal = self._refusal
+            if refusal is not None:
+                self._refusal = None
+                raise refusal
+            if not self._moving.locked():
+                _thread.start_new_thread(self._move, ())  # one step, whereas Thread.start takes locks
+            if not self._changed.wait(functools.partial(self._has_moved, attempt), until):
+                raise TimeoutError("no daemon has accepted a session in time" + self._route.why)
+
+    def _has_moved(self, attempt: object) -> bool:
+        return self._closed or self._attempt is not attempt
 
     def _move(self) -> None:
-        """Connects to the next daemon."""
-        with self._changed:
-            if self._mover is not threading.current_thread():
-                return  # an interrupt has ended _present, and the next call starts another thread
+        """Connects to the next daemon. Several callers can each start a thread, and one of those takes the work."""
+        if not self._moving.acquire(blocking=False):
+            return
         owner = _Owner()
         try:
-            while not self._closed:
+            while not self._closed and self.session is None and self._refusal is None:
                 address, pause = self._route.next()
-                with self._changed:
-                    self._changed.wait_for(lambda: self._closed, _jitter(pause))
+                self._changed.wait(lambda: self._closed, time.monotonic() + _jitter(pause))
                 owner.check()
                 try:
                     session = self._connect(address)
@@ -332,35 +330,30 @@ class Roamer:
                     continue
                 owner.check()
                 self._route.arrive()
-                self._arrive(session)
+                _locked(self._joining, self._arrive, session)
                 return
         except Exception as e:  # for the thread that waits
             self._refusal = e
         finally:
-            with self._changed:
-                self._mover = None
-                self._changed.notify_all()
+            self._moving.release()
+            self._attempt = object()
+            self._changed.wake()
 
     def _arrive(self, session: Session) -> None:
         """Makes a session the present one, and joins the groups."""
-        with self._joining:
-            with self._changed:
-                if self._closed:
-                    session.kill()
-                    return
-                groups = tuple(self._groups)
-                self._line += (Moved(session._address, session.private_group, groups), session)
-                self._session = session
-            for group in groups:
-                self._try(Session.join, group)
+        groups = tuple(self._groups)
+        self._latest = session  # first, so that a program can send when it has received Moved
+        if self._closed:
+            session.kill()
+            return
+        self._line.extend((Moved(session._address, session.private_group, groups), session))
+        self._changed.wake()
+        for group in groups:
+            self._change(Session.join, group)
 
     def _give_up(self, session: Session, why: Error) -> bool:
         """Gives up a session that is lost. Reports whether another one follows."""
-        with self._changed:
-            mine = self._session is session
-            if mine:
-                self._session = None
-        if mine:
+        if not self._closed:
             session._abandon(why)
         return not self._closed
 

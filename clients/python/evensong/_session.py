@@ -17,17 +17,33 @@ from typing import Any, Callable, Optional, TypeVar, Union
 
 from ._address import _parse_address
 from ._arguments import _patience, _until
+from ._bells import _locked, _Waiters
 from ._codec import Decoder, _Frames
-from ._errors import _LOST, Code, Error
+from ._errors import _LOST, Code, Error, _is_interrupt
 from ._events import Event, Message, Service
 from ._fork import _claim, _new_thread, _Owner
 from ._handshake import NULL, Auth, Handshake
-from ._sockets import _CLOSE_TIMEOUT, _context, _dial, _opening, _readable, _Secure, _send_frame, _writable
+from ._sockets import (
+    _CLOSE_TIMEOUT,
+    _bare,
+    _context,
+    _dial,
+    _is_cut,
+    _opening,
+    _readable,
+    _Secure,
+    _send_frame,
+    _tolerate_broken,
+    _writable,
+)
 from ._values import _decode_answer
 from ._watchdog import _STOPPED, _TICK, _Watchdog
 
 # For so many bytes of a request, the daemon takes up to a further second.
 _SLOW_BYTES = 256 << 10
+
+_INTERRUPTED = "a signal handler has raised an exception in the middle of a message, so messages may be lost"
+_REENTERED = "a signal handler has interrupted %s of this session; in the handler, only disconnect it"
 
 # Bytes in a request are a value that is already JSON.
 _encode_request = json.JSONEncoder(ensure_ascii=False, allow_nan=False, default=json.loads).encode
@@ -48,10 +64,9 @@ class _Unanswered(Exception):
     """A request for replicated data was sent, and no answer came. why is the loss of the session, if that is the
     reason."""
 
-    def __init__(self, e: Exception) -> None:
-        self.why = e if isinstance(e, Error) else None
-        late = "the daemon did not answer in time"
-        super().__init__(str(e) if self.why else late)
+    def __init__(self, why: Optional[Error]) -> None:
+        self.why = why
+        super().__init__(str(why or "the daemon did not answer in time"))
 
 
 # The IDs of these requests begin with this prefix. Programs may send requests of their own, and receive their answers
@@ -126,8 +141,8 @@ def _receive_all(receive: Callable[[], _Received], closed: Callable[[], bool]) -
     while True:
         try:
             yield receive()
-        except Error:
-            if closed():
+        except Error as e:
+            if closed() and not _is_interrupt(e):
                 return
             raise
 
@@ -138,6 +153,9 @@ class Session(_Frames):
     Several threads may send and receive at the same time. Each event goes to one of them. Iterating over a session
     returns its events. The loop ends after disconnect, and raises Error if the session is lost. A lost session is not
     opened again: see Roamer.
+
+    A signal handler may disconnect the session, and may raise. The call then passes that exception on, and can lose the
+    event that it was about to return. If it was in the middle of a message, the session is lost as well.
 
     A session belongs to its process. In a forked child, calls raise Error, and disconnect does nothing. On
     Linux, one child inherits the session if that process has exited, as in a program that daemonizes."""
@@ -150,11 +168,17 @@ class Session(_Frames):
         """The name of this session, "#name#daemon". A message to it reaches only this session."""
         self.daemon_version = handshake.daemon_version
         self._inbox = _Inbox(handshake)
-        self._send_lock = threading.Lock()
-        self._turn = threading.Condition()
-        self._reading = False  # a thread reads, for all waiting ones
+        # The program's threads use the socket themselves. A thread in between would hide events from select, and
+        # would not survive a fork. Each field below therefore stays valid if an interrupt comes between any two steps.
+        self._send_lock = threading.RLock()
+        self._progress: list[int] = []  # of the frame that is being sent
+        self._reader: dict[None, int] = {}  # the ID of the thread that reads for all waiting ones
+        self._is_decoding = False  # the reader has bytes that are not in the inbox yet
+        self._waiters = _Waiters()
         self._address = ""
-        self._ended = threading.Event()  # stops the thread of the watchdog
+        self._ticker = _Waiters()  # the thread of the watchdog
+        self._is_lost = False  # the connection is shut down
+        self._is_abandoned = False  # a Roamer has given the session up
         self._closed = False
 
     def __enter__(self) -> Session:
@@ -197,17 +221,12 @@ class Session(_Frames):
             event = self._inbox.event()
             if event is not None:
                 return event
-            self._wait(lambda: len(self._inbox.events) > 0, until)
+            if not self._wait(self._inbox.events.__len__, until):
+                raise TimeoutError("no event in time")
 
     def poll(self) -> bool:
         """Reports whether receive would return at once."""
-        if self._inbox.events:
-            return True
-        try:
-            self._wait(lambda: len(self._inbox.events) > 0, time.monotonic())
-        except TimeoutError:
-            return False
-        return True
+        return bool(self._inbox.events) or self._wait(self._inbox.events.__len__, time.monotonic())
 
     def __iter__(self) -> Iterator[Event]:
         return _receive_all(self.receive, lambda: self._closed)
@@ -217,18 +236,28 @@ class Session(_Frames):
         may be called more than once."""
         if self._owner.forked():
             return
-        with self._send_lock:
-            if self._closed:
-                return
-            self._closed = True  # first, so that a receiver knows which side has closed
-            with contextlib.suppress(OSError, ValueError):
-                self._sock.sendall(self._kill())
-                # A close with unread bytes would be a reset, which can destroy bytes that the daemon has not read.
+        try:
+            _locked(self._send_lock, self._say_goodbye)
+        finally:
+            self.kill()
+
+    def _say_goodbye(self) -> None:
+        if self._closed:
+            return
+        self._closed = True  # first, so that a receiver knows which side has closed
+        sock = _bare(self._sock)
+        with _tolerate_broken():
+            # A handler cannot complete the frame that it has interrupted. The end of the stream has the same effect.
+            if self._progress:
+                sock.shutdown(socket.SHUT_WR)
+            else:
+                self._write(self._kill())
                 self._sock.shutdown(socket.SHUT_WR)
-                until = time.monotonic() + _CLOSE_TIMEOUT
-                while _readable(self._sock, until - time.monotonic()) and self._sock.recv(1 << 16):
-                    pass
-        self.kill()
+        with _tolerate_broken():
+            # A close with unread bytes would be a reset, which can destroy bytes that the daemon has not read.
+            until = time.monotonic() + _CLOSE_TIMEOUT
+            while _readable(sock, until - time.monotonic()) and sock.recv(1 << 16):
+                pass
 
     def close(self) -> None:
         """Does the same as disconnect."""
@@ -239,26 +268,30 @@ class Session(_Frames):
         if self._owner.forked():
             return
         self._closed = True
-        self._ended.set()
-        with contextlib.suppress(OSError):
-            self._sock.shutdown(socket.SHUT_RDWR)  # wakes a thread that is receiving
+        self._shut_down()
         self._sock.close()
+
+    def _shut_down(self) -> None:
+        """Ends the connection, and so wakes receivers, senders, select and the watchdog."""
+        with _tolerate_broken():
+            self._sock.shutdown(socket.SHUT_RDWR)
+        self._is_lost = True
+        self._ticker.wake()
 
     def _watch(self, context: Optional[ssl.SSLContext]) -> None:
         """Makes the session end if its daemon is silent."""
-        sock = self._sock._sock if isinstance(self._sock, _Secure) else self._sock
-        self._inbox.watchdog = _Watchdog(sock, self.private_group, self._address, context)
+        self._inbox.watchdog = _Watchdog(_bare(self._sock), self.private_group, self._address, context)
         self._start_ticking()
 
     def _start_ticking(self) -> None:
         """Runs the watchdog in a thread, because the program may be blocked in select or in multicast."""
-        self._ended = ended = threading.Event()  # a forked child must not use its parent's event
+        ticker = self._ticker
         session = weakref.proxy(self)  # the thread must not keep a forgotten session open
         owner = _Owner()
 
         def run() -> None:
-            with contextlib.suppress(ReferenceError, OSError, ValueError):  # the session has ended
-                while not ended.wait(_TICK) and not owner.forked():
+            with contextlib.suppress(ReferenceError, OSError, ValueError, RuntimeError):  # the session has ended
+                while not ticker.wait(lambda: session._is_lost, time.monotonic() + _TICK) and not owner.forked():
                     session._tick()
 
         _new_thread("evensong.watchdog", run).start()
@@ -274,70 +307,136 @@ class Session(_Frames):
             try:
                 fits = _writable(sock)
                 if fits:
-                    _send_frame(self._sock, frame)
+                    self._write(frame)
                 return fits
             finally:
                 self._send_lock.release()
 
         if not watchdog.tick(offer, reads=not _readable(sock, 0)):
             self._inbox.why_lost = _STOPPED
-            self._ended.set()
-            sock.shutdown(socket.SHUT_RDWR)  # wakes receivers, senders and select
+            self._shut_down()
 
     def _send(self, frame: bytes) -> None:
         self._owner.check()
         if self._closed:
             raise Error(Code.ILLEGAL_SESSION)
-        with self._send_lock:
-            try:
-                _send_frame(self._sock, frame)
-            except OSError as e:
-                if self._closed:  # by another thread, meanwhile
-                    raise Error(Code.ILLEGAL_SESSION) from e
-                raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, self._inbox.why_lost)) from e
-
-    def _wait(self, ready: Callable[[], bool], until: Optional[float]) -> None:
-        """Reads until ready returns True. One of the threads that wait reads for all."""
-        self._owner.check()
-        while True:
-            with self._turn:
-                if ready():
-                    return
-                fault = self._inbox.fault
-                if fault is not None and not self._closed:
-                    raise Error(fault.code, fault.detail)
-                left = None if until is None else until - time.monotonic()
-                if self._reading:
-                    if left is not None and left <= 0:
-                        raise TimeoutError("no event in time")
-                    self._turn.wait(left)
-                    continue
-                self._reading = True
-            data, lost = b"", None
-            try:
-                data = self._read(left)
-            except Error as e:
-                lost = e
+        try:
+            _locked(self._send_lock, self._write, frame)
+        except OSError as e:
+            if _is_interrupt(e):
                 raise
+            raise self._loss(e) from e
+
+    def _write(self, frame: bytes) -> None:
+        """The caller holds the lock for sending. If it is a signal handler, another frame can be under way."""
+        outer = self._progress
+        if outer and _is_cut(outer):
+            raise RuntimeError(_REENTERED % "a message")
+        try:
+            self._progress = []
+            _send_frame(self._sock, frame, self._progress)
+        except BaseException as e:
+            if _is_cut(self._progress) and _is_interrupt(e):
+                self._inbox.why_lost = _INTERRUPTED
+            raise
+        finally:
+            self._progress = outer
+
+    def _loss(self, cause: object = None) -> Error:
+        if self._closed:  # by another thread or by a handler
+            return Error(Code.ILLEGAL_SESSION)
+        why = self._inbox.why_lost
+        return Error(Code.CONNECTION_CLOSED, why if cause is None else "%s: %s" % (cause, why))
+
+    def _refuse_reentry(self) -> None:
+        self._owner.check()
+        if self._reader.get(None) == threading.get_ident():
+            raise RuntimeError(_REENTERED % "a read")
+
+    def _wait(self, ready: Callable[[], object], until: Optional[float]) -> bool:
+        """Reads until ready is true, and reports whether that was in time. One waiting thread reads for all."""
+        self._refuse_reentry()
+        me = threading.get_ident()
+        try:
+            while self._reader.setdefault(None, me) != me:
+                if not self._waiters.wait(lambda: ready() or not self._reader, until):
+                    return False
+                if ready():
+                    return True
+            is_ready = self._read_until(ready, until)
+            self._stop_reading(me)
+            return is_ready
+        except BaseException:
+            try:
+                self._stop_reading(me)
             finally:
-                with self._turn:
-                    self._reading = False
-                    self._inbox.take(data)
-                    self._inbox.fault = lost or self._inbox.fault
-                    self._turn.notify_all()
+                self._stop_reading(me)  # an interrupt can also come after an error
+            raise
+
+    def _stop_reading(self, me: int) -> None:
+        if self._reader.get(None) == me:
+            if self._is_decoding:
+                self._fail_closed()
+            self._reader.clear()
+        self._waiters.wake()
+
+    def _fail_closed(self) -> None:
+        """Ends the session, because an interrupt may have lost received bytes. The daemon still reads what was sent."""
+        self._inbox.why_lost = _INTERRUPTED
+        self._inbox.fault = self._inbox.fault or self._loss()
+        with _tolerate_broken():
+            _bare(self._sock).shutdown(socket.SHUT_WR)
+
+    def _read_until(self, ready: Callable[[], object], until: Optional[float]) -> bool:
+        while not ready():
+            fault = Error(Code.ILLEGAL_SESSION) if self._closed else self._inbox.fault
+            if fault is not None:
+                raise Error(fault.code, fault.detail)
+            try:
+                if not self._await_bytes(until):
+                    return False
+                self._read()
+            except (OSError, ValueError) as e:  # a TimeoutError here can be that of the connection
+                if _is_interrupt(e):
+                    raise
+                self._inbox.fault, self._is_decoding = self._loss(e), False
+            self._waiters.wake()
+        return True
+
+    def _await_bytes(self, until: Optional[float]) -> bool:
+        """Waits without taking any bytes, so that an interrupt does no harm. Senders share the socket's timeout."""
+        if isinstance(self._sock, _Secure) and not self._sock.is_drained:
+            return True
+        if until is not None:
+            return _readable(_bare(self._sock), until - time.monotonic())
+        _bare(self._sock).recv(1, socket.MSG_PEEK)  # unlike poll, it notices that a handler has closed the socket
+        return True
+
+    def _read(self) -> None:
+        self._is_decoding = True
+        if not isinstance(self._sock, _Secure) or self._sock.wait(0):
+            data = self._sock.recv(1 << 16)
+            self._inbox.take(data)
+            if not data:
+                self._inbox.fault = self._loss()
+        self._is_decoding = False
 
     def _request(self, request: dict[str, Any], until: float) -> dict[str, Any]:
         """Sends a request for replicated data, and returns the answer."""
+        self._refuse_reentry()
         call = self._inbox.begin()
         try:
             body = call.encode(request)
             until += len(body) // _SLOW_BYTES
             self.multicast(body, self._inbox.data, service=Service.FIFO)
             try:
-                self._wait(lambda: bool(call.answer), until)
-            except (Error, TimeoutError) as e:
+                if self._wait(lambda: call.answer, until):
+                    return call.answer
+            except Error as e:
+                if _is_interrupt(e):
+                    raise
                 raise _Unanswered(e) from e
-            return call.answer
+            raise _Unanswered(None)
         finally:
             self._inbox.end(call)
 
@@ -350,30 +449,13 @@ class Session(_Frames):
 
     def _abandon(self, why: Error) -> None:
         """Ends a session whose daemon is lost. receive still returns what has arrived, and then raises the reason."""
-        self._ended.set()
-        with contextlib.suppress(OSError):
-            self._sock.shutdown(socket.SHUT_RDWR)
-        with contextlib.suppress(Error, TimeoutError):
-            self._wait(lambda: False, time.monotonic() + _CLOSE_TIMEOUT)
-        self._inbox.fault = why
-        self._sock.close()
-
-    def _read(self, timeout: Optional[float]) -> bytes:
-        """Waits for bytes. It does not use the socket's timeout, because senders share it."""
-        if self._closed:
-            raise Error(Code.ILLEGAL_SESSION)
-        try:
-            ready = timeout is None or _readable(self._sock, timeout)
-            data = self._sock.recv(1 << 16) if ready else b""
-        except (OSError, ValueError) as e:  # a TimeoutError here is that of the connection
-            if self._closed:
-                raise Error(Code.ILLEGAL_SESSION) from e
-            raise Error(Code.CONNECTION_CLOSED, "%s: %s" % (e, self._inbox.why_lost)) from e
-        if not ready:
-            raise TimeoutError("no event in time")
-        if not data:
-            raise Error(Code.ILLEGAL_SESSION) if self._closed else Error(Code.CONNECTION_CLOSED, self._inbox.why_lost)
-        return data
+        self._shut_down()
+        self._is_abandoned = True
+        if self._sock.fileno() >= 0:
+            with contextlib.suppress(Error):
+                self._wait(lambda: False, time.monotonic() + _CLOSE_TIMEOUT)
+            self._inbox.fault = why
+            self._sock.close()
 
 
 def connect(

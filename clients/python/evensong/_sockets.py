@@ -12,11 +12,12 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from typing import Callable, Optional, Union
+from typing import Any, Callable, Optional, Union
 
 from ._address import _Address
 from ._arguments import _wrong
-from ._errors import Code, Error
+from ._bells import _locked
+from ._errors import Code, Error, _is_interrupt
 from ._handshake import _refusal
 
 # How long disconnect waits for the daemon to close the connection, in seconds.
@@ -103,11 +104,23 @@ def _opening(close: Callable[[], None]) -> Iterator[None]:
         yield
     except BaseException as e:
         close()
+        if _is_interrupt(e):
+            raise
         if isinstance(e, socket.timeout):
             raise Error(Code.CONNECTION_CLOSED, "the daemon did not answer in time") from e
         if isinstance(e, OSError):
             raise _tls_error(e) from e
         raise
+
+
+@contextlib.contextmanager
+def _tolerate_broken() -> Iterator[None]:
+    """Ends a with block quietly if its socket is broken or closed."""
+    try:
+        yield
+    except (OSError, ValueError) as e:
+        if _is_interrupt(e):
+            raise
 
 
 class _Secure:
@@ -120,10 +133,11 @@ class _Secure:
         self._sock = sock
         self._in, self._out = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._in, self._out, server_hostname=host)
-        self._lock = threading.Lock()  # of the three above
-        self._write_lock = threading.Lock()  # locked before the other one: keeps the order of TLS records
+        self._lock = threading.RLock()  # of the three above
+        self._write_lock = threading.RLock()  # locked before the other one: keeps the order of TLS records
         self._plain = b""  # decrypted, not received; only for the receiving thread
         self._ended = False
+        self.is_drained = False  # the next data has to come from the socket
 
     def handshake(self, left: Callable[[], Optional[float]]) -> None:
         """Runs the handshake. left returns the remaining seconds."""
@@ -137,7 +151,7 @@ class _Secure:
                 self._flush()
                 return
             finally:
-                with contextlib.suppress(OSError):
+                with _tolerate_broken():
                     self._flush()  # an alert, too
             self._sock.settimeout(left())
             data = self._sock.recv(1 << 16)
@@ -149,38 +163,34 @@ class _Secure:
             self._in.write(data)
 
     def _flush(self) -> None:
-        with self._write_lock:
-            with self._lock:
-                data = self._out.read()
-            if data:
-                self._sock.sendall(data)
+        self.sendall(b"")
 
     def wait(self, timeout: Optional[float]) -> bool:
         """Reports whether data or the end of the stream arrives within timeout seconds."""
         until = None if timeout is None else time.monotonic() + max(timeout, 0)
         while not self._plain and not self._ended:
-            with self._lock:
-                try:
-                    self._plain = self._tls.read(1 << 16)
-                    self._ended = not self._plain
-                except ssl.SSLWantReadError:
-                    pass
-                except ssl.SSLZeroReturnError:
-                    self._ended = True
-                answer = self._out.pending > 0
-            if answer:
+            if _locked(self._lock, self._decrypt):
                 self._flush()
             if self._plain or self._ended:
                 break
             if until is not None and not _readable(self._sock, until - time.monotonic()):
                 return False
             data = self._sock.recv(1 << 16)
-            with self._lock:
-                if data:
-                    self._in.write(data)
-                else:
-                    self._ended = True  # without a close message of TLS, as from a killed daemon
+            self._ended = not data  # without a close message of TLS, as from a killed daemon
+            _locked(self._lock, self._in.write, data)
         return True
+
+    def _decrypt(self) -> bool:
+        """Takes the next record, and reports whether TLS has an answer to send."""
+        self.is_drained = False
+        try:
+            self._plain = self._tls.read(1 << 16)
+            self._ended = not self._plain
+        except ssl.SSLWantReadError:
+            self.is_drained = True
+        except ssl.SSLZeroReturnError:
+            self._ended = True
+        return self._out.pending > 0
 
     def recv(self, size: int) -> bytes:
         self.wait(self._sock.gettimeout())
@@ -190,19 +200,22 @@ class _Secure:
         return data
 
     def sendall(self, data: bytes) -> None:
-        with self._write_lock:
-            with self._lock:
-                view = memoryview(data)
-                while view:
-                    view = view[self._tls.write(view) :]
-                out = self._out.read()
-            self._sock.sendall(out)
+        _locked(self._write_lock, self._write, data)
+
+    def _write(self, data: bytes) -> None:
+        records = _locked(self._lock, self._encrypt, memoryview(data))
+        if records:
+            self._sock.sendall(records)
+
+    def _encrypt(self, data: memoryview) -> bytes:
+        while data:
+            data = data[self._tls.write(data) :]
+        return self._out.read()
 
     def shutdown(self, how: int) -> None:
         if how == socket.SHUT_WR:
-            with self._lock:
-                with contextlib.suppress(ssl.SSLWantReadError):
-                    self._tls.unwrap()  # sends the close message; recv reads the answer
+            with contextlib.suppress(ssl.SSLWantReadError):
+                _locked(self._lock, self._tls.unwrap)  # sends the close message
             self._flush()
         self._sock.shutdown(how)
 
@@ -235,22 +248,34 @@ def _writable(sock: socket.socket) -> bool:
     return bool(p.poll(0))
 
 
-def _send_frame(sock: Union[socket.socket, _Secure], frame: bytes) -> None:
+def _bare(sock: Union[socket.socket, _Secure]) -> socket.socket:
+    """Returns the socket below TLS."""
+    return sock._sock if isinstance(sock, _Secure) else sock
+
+
+def _is_cut(progress: list[int]) -> bool:
+    """Reports whether _send_frame has sent only a part of its frame."""
+    return len(progress) > 1 and sum(progress) != 0
+
+
+def _send_frame(sock: Union[socket.socket, _Secure], frame: bytes, progress: list[int]) -> None:
     """Sends a frame. If an interrupt cuts it short, the connection ends: the daemon would take the next frame for the
-    rest of this one."""
-    if isinstance(sock, _Secure):
-        sock.sendall(frame)  # TLS detects a cut record by itself
-        return
-    counts: list[int] = []
+    rest of this one. progress is an empty list. It gets the negative size of the frame, and then that of each part."""
     try:
+        progress.append(-len(frame))
+        if isinstance(sock, _Secure):
+            progress.append(0)  # the state of TLS can be ahead of the socket
+            sock.sendall(frame)
+            progress.append(len(frame))
+            return
         rest = memoryview(frame)
         while rest:
-            counts.extend(map(sock.send, (rest,)))  # one step, so that no interrupt can lose the count
-            rest = rest[counts[-1] :]
+            progress.extend(map(sock.send, (rest,)))  # one step, so that no interrupt can lose the count
+            rest = rest[progress[-1] :]
     except BaseException:
-        if 0 < sum(counts) < len(frame):
-            with contextlib.suppress(OSError):
-                sock.shutdown(socket.SHUT_WR)
+        if _is_cut(progress):
+            with _tolerate_broken():
+                _bare(sock).shutdown(socket.SHUT_WR)
         raise
 
 
@@ -278,19 +303,29 @@ def _no_daemon(at: _Address, e: Exception) -> Error:
 def _dial(at: _Address, timeout: Optional[float]) -> socket.socket:
     try:
         if at.path:
-            sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-            try:
-                sock.settimeout(timeout)
-                sock.connect(at.path)
-            except BaseException:
-                sock.close()
-                raise
-            return sock
-        sock = socket.create_connection((at.host, at.port), timeout)
+            return _connect(socket.AF_UNIX, at.path, timeout)
+        *others, last = socket.getaddrinfo(at.host, at.port, type=socket.SOCK_STREAM)
+        for family, _, _, _, target in others:
+            with _tolerate_broken():  # socket.create_connection would also drop the TimeoutError of a signal handler
+                return _connect(family, target, timeout)
+        return _connect(last[0], last[4], timeout)
     except (OSError, ValueError) as e:
+        if _is_interrupt(e):
+            raise
         raise _no_daemon(at, e) from e
-    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+
+
+def _connect(family: int, target: Any, timeout: Optional[float]) -> socket.socket:
+    sock = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        sock.settimeout(timeout)
+        sock.connect(target)
+        if not isinstance(target, str):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    except BaseException:
+        sock.close()
+        raise
     return sock
 
 

@@ -14,9 +14,10 @@ from ._data import Data, Entry
 from ._drafts import _Lacks
 from ._engine import _Engine
 from ._handshake import NULL, Auth
-from ._locks import Leader, Lock, _Claim, _leader, _roster_name
+from ._locks import Leader, Lock, _Hold, _leader, _roster_name
 from ._terms import Terms
 from ._turns import _Lines
+from ._worker import _Handle
 
 
 class Space(Data):
@@ -54,7 +55,8 @@ class Space(Data):
     A forked child connects anew at its first call. Locks, watches and ephemeral entries stay with the parent. In
     uWSGI's master, the space is connected only during calls, so those three need the option lazy-apps.
 
-    If an interrupt ends a change, the change is not sent afterwards. If it was on its way, it may take effect."""
+    A signal handler may raise, and may make calls. If an interrupt ends a change, the change is not sent afterwards.
+    If it was on its way, it may take effect."""
 
     def __init__(
         self,
@@ -70,7 +72,6 @@ class Space(Data):
         self._latest = _Engine(addresses, space, auth, timeout, ssl_context, lease, release_on_exit)
         self._space = self._latest.space
         self._named = bool(space)
-        self._lines = _Lines()
         _finish(self._latest.connect(_ThreadBell()))
 
     def __del__(self) -> None:
@@ -85,6 +86,10 @@ class Space(Data):
     def _engine(self) -> _Engine:
         self._latest = self._latest.here()
         return self._latest
+
+    @property
+    def _lines(self) -> _Lines:
+        return self._engine.lines
 
     def __enter__(self) -> Space:
         return self
@@ -104,13 +109,13 @@ class Space(Data):
         first entries and the changes, even in an empty map: an Entry whose synced is true. With raw, values are bytes.
 
         The loop ends when the space is closed. It raises DataError if it is more than 8 MiB of changes behind."""
-        engine = self._engine
-        with engine.feed(_ThreadBell(), map, prefix, synced) as feed:
-            while True:
-                entry = _finish(engine.next_entry(feed, raw))
-                if entry is None:
-                    return
+        engine, handle = self._engine, _Handle()
+        feed = engine.feed(handle, map, prefix, synced)
+        try:
+            while entry := _finish(engine.next_entry(_ThreadBell, feed, raw)):
                 yield entry
+        finally:
+            engine.end_feed(feed)
 
     def put_ephemeral(self, map: str, key: str, value: Any) -> int:
         """Sets a key for as long as this program runs, and returns its version. The entry is deleted when the program
@@ -125,8 +130,7 @@ class Space(Data):
         After UnknownOutcome, the put may have taken effect. If it has, the program keeps the entry."""
         return _finish(self._engine.put_ephemeral(_ThreadBell(), map, key, value))
 
-    @contextlib.contextmanager
-    def lock(self, name: str, timeout: Optional[float] = None) -> Iterator[Lock]:
+    def lock(self, name: str, timeout: Optional[float] = None) -> contextlib.AbstractContextManager[Lock]:
         """Waits until the program holds the lock of this name, and holds it until the end of the with block. Programs
         get it in the order in which they asked. It is the same lock as in Go and in "evensong lock". Raises
         TimeoutError after timeout seconds. With 0, it takes a free lock and does not wait for a holder. That attempt
@@ -137,36 +141,25 @@ class Space(Data):
         If the program has no connection to a majority of the daemons for a lease, another program can get the lock.
         So call held in long work, and use the token. If the lock is lost before the block ends, the end raises
         DataError."""
-        with self._hold("lock", name, timeout, "") as lock:
-            yield lock
+        return _Hold(lambda: self._engine, "lock", name, timeout, "")
 
-    @contextlib.contextmanager
-    def lead(self, name: str, timeout: Optional[float] = None, *, holder: str = "") -> Iterator[Lock]:
+    def lead(
+        self, name: str, timeout: Optional[float] = None, *, holder: str = ""
+    ) -> contextlib.AbstractContextManager[Lock]:
         """Waits until the program leads the election of this name, and leads until the end of the with block. It is the
         same election as in Go and in "evensong elect". In all else it is like lock. To stand again after a loss, call
         it again.
 
         holder is the name that leader returns, such as an address. The default is the host and the process ID."""
-        with self._hold("lead", name, timeout, holder) as lock:
-            yield lock
+        return _Hold(lambda: self._engine, "lead", name, timeout, holder)
 
     def leader(self, name: str) -> Optional[Leader]:
         """Returns the program that leads an election, or None. The leader can change at any moment."""
         entries = list(self.entries(_roster_name("lead", name)))
         return _leader(entries, self._ask(do="status"), self._engine)
 
-    @contextlib.contextmanager
-    def _hold(self, kind: str, name: str, timeout: Optional[float], holder: str) -> Iterator[Lock]:
-        claim = _Claim(self._engine, _ThreadBell(), kind, name, holder)
-        try:
-            yield _finish(claim.take(timeout))
-            _finish(claim.finish())
-        finally:
-            claim.leave()
-            _finish(claim.left())
-
-    def _owns(self, place: tuple[str, str], version: int) -> bool:
-        return self._engine.owns(place, version)
+    async def _owns(self, place: tuple[str, str], version: int) -> bool:
+        return await self._engine.owns(_ThreadBell, place, version)
 
     def _lacks(self) -> _Lacks:
         return lambda places: self._engine.lacks(_ThreadBell(), places)

@@ -8,7 +8,6 @@ from __future__ import annotations
 import abc
 import itertools
 import struct
-import threading
 import time
 from typing import Callable, Optional
 
@@ -55,20 +54,21 @@ from ._session import _Call
 from ._terms import _Negotiation
 from ._updates import _Updates
 from ._values import _decode_answer, _key
+from ._worker import _Worker
 
 
 class _State(abc.ABC):
     """The changes, copies and lease of a space. _Reader adds the connection, and _Engine the calls.
 
-    The caller of a coroutine does not hold the mutex. The caller of another method does, unless that says otherwise."""
+    Only the package's own threads change it. The caller of a method holds the mutex, unless that says otherwise."""
 
     def __init__(self, name: bytes, negotiation: _Negotiation) -> None:
         self._name = name
         self.negotiation = negotiation
 
-        # It guards what follows. It is reentrant, because the garbage collector can end a watch in any thread.
-        self.mutex = threading.RLock()
-        self._bells: set[_Bell] = set()  # of all callers that wait
+        self.worker = _Worker(self._is_running)
+        self.mutex = self.worker.mutex  # guards what follows
+        self._bells: set[_Bell] = set()  # of all jobs that wait
         self._reported = False  # a daemon has said whether it takes changes
         self._link: Optional[_Link] = None
         self.closed = False
@@ -116,8 +116,12 @@ class _State(abc.ABC):
     def start(self, patient: bool = True) -> None:
         """Begins to connect, or raises why the space has ended."""
 
+    def _is_running(self) -> bool:
+        """Reports whether the space has a thread that reads."""
+        return False
+
     async def wait(self, bell: _Bell, ready: Callable[[], object], until: Optional[float]) -> None:
-        """Waits until ready is true, the time has come, or calls fail. ready runs under the mutex."""
+        """Waits until ready is true, the time has come, or calls fail."""
         await self._wait(bell, lambda: ready() or self.is_over(), until)
 
     def is_over(self) -> bool:
@@ -127,12 +131,11 @@ class _State(abc.ABC):
     async def _wait(self, bell: _Bell, ready: Callable[[], object], until: Optional[float]) -> None:
         try:
             while True:
-                with self.mutex:
-                    left = None if until is None else until - time.monotonic()
-                    if ready() or left is not None and not left > 0:
-                        return
-                    bell.armed = True
-                    self._bells.add(bell)
+                left = None if until is None else until - time.monotonic()
+                if ready() or left is not None and not left > 0:
+                    return
+                bell.armed = True
+                self._bells.add(bell)
                 await bell.wait(left)
         finally:
             self._bells.discard(bell)
@@ -171,7 +174,8 @@ class _State(abc.ABC):
             self._push(_DROP, struct.pack("<I", copy.number))
 
     def has_lease(self) -> bool:
-        """Reports whether the lease lasts by both clocks. The monotonic one stops while the machine is suspended."""
+        """Reports whether the lease lasts by both clocks. The monotonic one stops while the machine is suspended. It
+        needs no mutex."""
         return time.monotonic() < self.until and time.time() < self._until_wall
 
     def _needs_session(self) -> bool:

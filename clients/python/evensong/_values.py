@@ -11,6 +11,8 @@ import re
 from itertools import chain
 from typing import Any, Union
 
+from ._errors import _is_interrupt
+
 # The strings and the punctuation of JSON.
 _TOKENS = re.compile(rb'"[^"\\]*(?:\\.[^"\\]*)*":?|[\[\]{},]')
 _SCALARS = {str, int, float, bool, type(None)}
@@ -155,7 +157,9 @@ def _value(raw: bytes) -> Any:
     """Decodes a stored value. It stays bytes if it is no JSON, or if it is too deep or too long for Python."""
     try:
         return _decode(raw.decode())
-    except (ValueError, RecursionError):
+    except (ValueError, RecursionError) as e:
+        if not isinstance(e, (json.JSONDecodeError, UnicodeDecodeError)) and _is_interrupt(e):
+            raise
         return raw
 
 
@@ -167,7 +171,9 @@ def _decode_answer(message: bytes) -> dict[str, Any]:
         answer = json.loads(line)
         if "value" in answer:
             answer["source"] = line  # for _refuse_rounding
-    except (ValueError, RecursionError):
+    except (ValueError, RecursionError) as e:
+        if _is_interrupt(e):
+            raise
         frame, values = _cut_values(line)
         answer = json.loads(frame)
         for entry in (answer, *answer.get("entries", ())):
