@@ -186,7 +186,8 @@ class TestSignals(test_space.Spaces):
         for delay in moments(1e-3):
             self.during(add, delay, add)
         self.assertEqual(sorted(counts), list(range(1, len(counts) + 1)))
-        entries = s.watch("m")
+        entries = s.watch("m", synced=True)
+        next(entries)
         self.during(lambda: self.assertEqual(list(entries), []), 0.01, s.close)
 
     def test_unsent_change(self) -> None:
