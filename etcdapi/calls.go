@@ -198,9 +198,8 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	if bytes > data.MaxStoreValue { // small writes and renewals must not wait behind a queue of large ones
 		room = s.largeUpdates
 	}
-	var gated *gatedCall
-	if deadline, ok := gateDeadline(ctx, c, bytes); ok {
-		gated = &gatedCall{Owner: make(chan struct{}, 1), Bytes: bytes, Deadline: deadline}
+	gated := newGatedCall(ctx, c, bytes)
+	if gated != nil {
 		err = s.enterGate(ctx, gated)
 		if err != nil {
 			return err
@@ -213,7 +212,7 @@ func (s *server) carryOut(ctx context.Context, c *dataserver.Call, bytes int) er
 	}
 	if err != nil {
 		if gated != nil {
-			s.gate.leave(gated, false)
+			s.gate.drop(gated)
 		}
 		return err
 	}
@@ -250,6 +249,7 @@ type place struct {
 type waiter struct {
 	place
 	gate  *updateGate
+	call  *dataserver.Call
 	done  chan struct{}
 	ended func() // the daemon's loop runs it
 }
@@ -261,7 +261,7 @@ func newWaiter() any {
 			w.room.Release(w.taken)
 		}
 		if w.gated != nil {
-			w.gate.leave(w.gated, true)
+			w.gate.end(w.gated, w.call)
 		}
 		w.done <- struct{}{}
 	}
@@ -272,10 +272,11 @@ func newWaiter() any {
 // ctx, the call and its waiter still belong to the daemon.
 func (s *server) submit(ctx context.Context, c *dataserver.Call, p place) error {
 	w := s.waiters.Get().(*waiter)
-	w.place, w.gate = p, &s.gate
+	w.place, w.gate, w.call = p, &s.gate, c
 	s.Host.Submit(c, w.ended)
 	select {
 	case <-w.done:
+		w.call = nil
 		s.waiters.Put(w)
 		return nil
 	case <-ctx.Done():

@@ -136,7 +136,7 @@ func (m *majority) note(st *dataserver.PortStatus) {
 		}
 	}
 	m.status.Store(next)
-	m.gate.setOpen(next.isCutOff)
+	m.gate.setCutOff(next.isCutOff)
 	if m.hasStarted {
 		m.start()
 	}

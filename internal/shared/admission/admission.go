@@ -20,15 +20,18 @@ const (
 	baseTime = time.Minute
 	// startBytes may be in flight while answers are quick.
 	startBytes = 64 << 10
+	// resetBytes may be in flight after a change of the ring, until the first answer.
+	resetBytes = 512 << 10
 	// maxCounted is the most that one call counts, so that one large update does not look like overload.
 	maxCounted = 64 << 10
 )
 
-// A Call is an update with a deadline. Set the exported fields before [Gate.Add].
+// A Call is an update with a deadline, a timeout, or both. Set the exported fields before [Gate.Add].
 type Call[T any] struct {
 	Owner    T
 	Bytes    int
-	Deadline time.Time
+	Deadline time.Time     // of the caller; zero: none
+	Timeout  time.Duration // after which the daemon gives up a call that was sent; zero: never
 
 	queue  *queue[T] // nil: the call does not wait
 	rank   int64     // the lowest comes first in the queue
@@ -38,6 +41,22 @@ type Call[T any] struct {
 }
 
 func (c *Call[T]) counted() int { return min(max(c.Bytes, 1), maxCounted) }
+
+// untilDeadline returns how long the caller still waits.
+func (c *Call[T]) untilDeadline(now time.Time) time.Duration {
+	if c.Deadline.IsZero() {
+		return math.MaxInt64
+	}
+	return c.Deadline.Sub(now)
+}
+
+// timeFrom returns the time of a call that is sent at a moment: the shortest of the timers that can end it.
+func (c *Call[T]) timeFrom(sent time.Time) time.Duration {
+	if c.Timeout == 0 {
+		return c.untilDeadline(sent)
+	}
+	return min(c.untilDeadline(sent), c.Timeout)
+}
 
 // A Gate tracks the calls that wait or are in flight. It predicts the latency of a call from the last answer, in
 // proportion to the bytes in flight. The zero value is ready. Methods must not be called concurrently.
@@ -83,10 +102,11 @@ func (g *Gate[T]) Waiting() (owners []T) {
 	return owners
 }
 
-// Next returns a call that is in flight from now on, or nil. It passes over calls with too little time. It returns
-// one of these if it fits again, or if isLast says that the caller has no further calls to add.
+// Next returns a call that is in flight from now on, or nil. It passes over calls whose deadline is too near. It
+// returns one of these if it fits again, or if isLast says that the caller has no further calls to add. A call for
+// which only the timeout is too short keeps its place, because that timer has not begun.
 func (g *Gate[T]) Next(now time.Time, isLast bool) *Call[T] {
-	for len(g.fresh) > 0 && !g.hasTime(now, g.fresh[0]) {
+	for len(g.fresh) > 0 && !g.fits(now, g.fresh[0], g.fresh[0].untilDeadline(now)) {
 		c := heap.Pop(&g.fresh).(*Call[T])
 		g.passed.add(c, -c.Deadline.UnixMicro())
 	}
@@ -125,16 +145,19 @@ func (g *Gate[T]) window(now time.Time) int {
 // because the call cannot afford the round trips in which the limit would double.
 func (g *Gate[T]) isBounded(now time.Time, c *Call[T]) bool {
 	s := g.last
-	return g.bytes > 0 && (s.hasQueue || s.took < c.Deadline.Sub(now)/nearShare)
+	return g.bytes > 0 && (s.hasQueue || s.took < c.timeFrom(now)/nearShare)
 }
 
-// hasTime reports whether a call would probably get its answer before its deadline.
-func (g *Gate[T]) hasTime(now time.Time, c *Call[T]) bool {
+// hasTime reports whether a call would probably get its answer before a timer ends it.
+func (g *Gate[T]) hasTime(now time.Time, c *Call[T]) bool { return g.fits(now, c, c.timeFrom(now)) }
+
+// fits reports whether a call would probably get its answer within a time.
+func (g *Gate[T]) fits(now time.Time, c *Call[T], within time.Duration) bool {
 	if g.last.ahead == 0 || !g.isBounded(now, c) {
 		return true
 	}
 	predicted := float64(g.last.took) * float64(g.bytes+c.counted()) / float64(g.last.ahead)
-	return predicted <= usedShare*float64(c.Deadline.Sub(now))
+	return predicted <= usedShare*float64(within)
 }
 
 // Answer ends a call in flight, and measures its latency. Call Next afterwards.
@@ -150,10 +173,10 @@ func (g *Gate[T]) Answer(now time.Time, c *Call[T]) {
 	if took < g.base || (now.Sub(g.baseAt) > baseTime && !isBusy) {
 		g.base, g.baseAt = took, now
 	}
-	if took > c.Deadline.Sub(c.sentAt)/nearShare {
+	if took > c.timeFrom(c.sentAt)/nearShare {
 		g.slowUntil = now.Add(4 * took)
 	}
-	allowed := min(g.base, c.Deadline.Sub(c.sentAt)/2)
+	allowed := min(g.base, c.timeFrom(c.sentAt)/2)
 	if took-g.base <= allowed {
 		g.longSince = time.Time{}
 	} else if g.longSince.IsZero() {
@@ -165,17 +188,24 @@ func (g *Gate[T]) Answer(now time.Time, c *Call[T]) {
 	g.Drop(c)
 }
 
+// TimeOut ends a call in flight that the daemon has given up. Its latency is unknown, and the ring may still carry it.
+// So the gate starts again with its smallest window. Call Next afterwards.
+func (g *Gate[T]) TimeOut(c *Call[T]) {
+	g.last, g.slowUntil = sample{}, time.Time{}
+	g.Drop(c)
+}
+
 // Prime gives the gate the latency of another update, so that it can judge the first calls.
 func (g *Gate[T]) Prime(now time.Time, took time.Duration) {
 	g.base, g.baseAt = took, now
 	g.last = sample{took: took, ahead: startBytes / 2}
 }
 
-// Reset forgets the last answer after a change of the ring, whose paths may be longer. No call then waits until the
-// next answer. A gate that is new or overloaded stays as it is.
+// Reset forgets the last answer after a change of the ring, whose paths may be longer. Until the next answer,
+// resetBytes may be in flight. A gate stays as it is if it is new, if its window is larger, or if any call waits.
 func (g *Gate[T]) Reset() {
-	if g.last.ahead > 0 && len(g.passed) == 0 {
-		g.last = sample{took: math.MaxInt64}
+	if g.last.ahead > 0 && g.last.ahead < resetBytes/2 && g.Len() == 0 {
+		g.last = sample{ahead: resetBytes / 2}
 	}
 }
 
