@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/testing/testlong"
 )
 
@@ -116,5 +117,52 @@ func TestGateWithoutOverload(t *testing.T) {
 		put(7*time.Second, time.Hour, codes.Unavailable)
 		put(5100*time.Millisecond, time.Hour, codes.Unavailable)
 		put(time.Second, time.Hour, codes.DeadlineExceeded)
+	})
+}
+
+// While the ring answers nothing, calls without a deadline do not wait for their turn in the gate.
+func TestGateEndsCallsInAStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTrio(t)
+		s.run("abc")
+		s.setDisks("abc", diskHangs)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.AfterFunc(20*time.Second, cancel).Stop()
+		began := time.Now()
+		ends := s.rigs['a'].putAtOnce(ctx)
+		if took := time.Since(began); len(ends) != 1 || ends[codes.Unavailable] == 0 || took > 11*time.Second {
+			t.Errorf("HARMLESS: calls end with %v after %v", ends, took)
+		}
+	})
+}
+
+// Neither a timeout nor an outage lets more calls enter than the smallest window.
+func TestGateKeepsItsWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g updateGate
+		calls := make([]gatedCall, 100)
+		for i := range calls {
+			calls[i] = gatedCall{Owner: make(chan struct{}, 1), Bytes: 16 << 10, Timeout: dataserver.CallTimeout}
+			g.add(time.Now(), &calls[i])
+		}
+		want := func(after string, entered int) {
+			if got := len(calls) - g.gate.Len(); got != entered {
+				t.Fatalf("GOODPUT: after %s, %d calls have entered, want %d", after, got, entered)
+			}
+		}
+		want("the start", 4)
+		time.Sleep(dataserver.CallTimeout)
+		for i := range 4 {
+			g.end(&calls[i], &dataserver.Call{Err: dataserver.ErrUnknown})
+		}
+		want("timeouts", 8)
+		g.setCutOff(true)
+		for i := range 4 {
+			g.end(&calls[4+i], &dataserver.Call{Err: dataserver.ErrNoMajority})
+		}
+		want("the loss of the quorum", 8)
+		g.reset()
+		g.setCutOff(false)
+		want("its return", 12)
 	})
 }

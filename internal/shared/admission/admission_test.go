@@ -30,6 +30,8 @@ type model struct {
 	pause             time.Duration // of the queue, in the middle of the run
 	other             time.Duration // that another load adds from the third second on
 	timeout           time.Duration
+	patience          time.Duration // after which the daemon gives up a call, which stays in the queue; zero: never
+	isFastAtFirst     bool          // the queue serves three times as fast in the first second
 	bytes             int
 	isOpen            bool // there is no gate
 }
@@ -46,9 +48,12 @@ func (m model) play() (succeeded, failed int) {
 	rnd, epoch := rand.New(rand.NewPCG(1, 1)), time.Unix(1, 0)
 	gates := make([]Gate[*modelCall], m.programs)
 	var now, freeAt, lastAt time.Duration
-	var open, flight []*modelCall
+	var open, flight, watched []*modelCall
 	send := func(c *modelCall) {
 		freeAt = max(freeAt, now) + m.service
+		if m.isFastAtFirst && freeAt < time.Second {
+			freeAt -= m.service * 2 / 3
+		}
 		if freeAt >= runTime/2 && freeAt < runTime/2+m.pause {
 			freeAt = runTime/2 + m.pause
 		}
@@ -58,6 +63,9 @@ func (m model) play() (succeeded, failed int) {
 		}
 		lastAt = max(lastAt, (at + m.batch).Truncate(m.batch))
 		c.answerAt, flight = lastAt, append(flight, c)
+		if m.patience > 0 {
+			watched = append(watched, c)
+		}
 	}
 	advance := func(g *Gate[*modelCall]) {
 		for c := g.Next(epoch.Add(now), true); c != nil; c = g.Next(epoch.Add(now), true) {
@@ -66,7 +74,7 @@ func (m model) play() (succeeded, failed int) {
 	}
 	begin := func(program int) {
 		c := &modelCall{program: program}
-		c.Call = Call[*modelCall]{Owner: c, Bytes: cmp.Or(m.bytes, 16000)}
+		c.Call = Call[*modelCall]{Owner: c, Bytes: cmp.Or(m.bytes, 16000), Timeout: m.patience}
 		c.Deadline, open = epoch.Add(now+m.timeout), append(open, c)
 		if m.isOpen {
 			send(c)
@@ -89,6 +97,14 @@ func (m model) play() (succeeded, failed int) {
 			if !c.hasEnded {
 				c.hasEnded = true
 				succeeded++
+				begin(c.program)
+			}
+		}
+		for ; len(watched) > 0 && !watched[0].sentAt.Add(m.patience).After(epoch.Add(now)); watched = watched[1:] {
+			if c := watched[0]; !c.hasEnded {
+				c.hasEnded = true
+				failed++
+				gates[c.program].TimeOut(&c.Call)
 				begin(c.program)
 			}
 		}
@@ -116,8 +132,12 @@ func TestOverloadKeepsTheThroughput(t *testing.T) {
 		"150 ms":        {programs: 3, service: 3 * ms, path: 220 * ms},
 		"large updates": {programs: 1, service: 200 * ms, path: 2 * ms, bytes: 1 << 20},
 		"with a pause":  {programs: 3, service: 3 * ms, path: 2 * ms, pause: time.Second},
+		"long deadline": {programs: 1, service: 3 * ms, path: 2 * ms, timeout: time.Minute, patience: time.Second},
+		"slowdown": {
+			programs: 1, service: 3 * ms, path: 2 * ms, timeout: time.Minute, patience: time.Second, isFastAtFirst: true,
+		},
 	} {
-		m.callers, m.timeout = 900, time.Second
+		m.callers, m.timeout = 900, cmp.Or(m.timeout, time.Second)
 		got, failed := m.play()
 		share := float64(got) / float64((runTime-m.pause)/m.service)
 		t.Logf("%s: %.2f of the capacity; %d calls fail", name, share, failed)
@@ -149,5 +169,48 @@ func TestGateFailsNoCallWithoutOverload(t *testing.T) {
 			t.Errorf("HARMLESS: %s: %d succeed and %d fail, but without a gate %d and %d",
 				name, got, failed, want, inevitable)
 		}
+	}
+}
+
+// A change of the ring releases no call that waits, and only a window of the calls that come after it.
+func TestResetKeepsAWindow(t *testing.T) {
+	now := time.Unix(1, 0)
+	for before, want := range map[int]int{0: resetBytes, 1000: startBytes} {
+		var g Gate[int]
+		g.Prime(now, ms)
+		add := func(calls int) {
+			for range calls {
+				g.Add(&Call[int]{Bytes: 1 << 10, Deadline: now.Add(5 * time.Second)})
+			}
+			for g.Next(now, true) != nil {
+			}
+		}
+		add(before)
+		g.Reset()
+		add(1000)
+		if g.bytes != want {
+			t.Errorf("GOODPUT: with %d calls before the change, %d bytes are in flight, want %d", before, g.bytes, want)
+		}
+	}
+}
+
+// Calls that wait only because of their timeout enter in their order, whatever their deadlines.
+func TestTimeoutPassesNoCallOver(t *testing.T) {
+	var g Gate[int]
+	now := time.Unix(1, 0)
+	for i := range 100 {
+		c := &Call[int]{Owner: i, Bytes: maxCounted, Timeout: time.Second}
+		if i%2 == 0 {
+			c.Deadline = now.Add(time.Duration(1+i) * time.Hour)
+		}
+		g.Add(c)
+	}
+	for want := range 100 {
+		c := g.Next(now, true)
+		if c == nil || c.Owner != want || g.Next(now, true) != nil {
+			t.Fatalf("HARMLESS: %+v enters, want only call %d", c, want)
+		}
+		now = now.Add(500 * ms)
+		g.Answer(now, c)
 	}
 }
