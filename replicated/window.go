@@ -65,5 +65,5 @@ func (w *window) confirm(op *operation, lease time.Duration) {
 // maySend reports whether a further operation can leave. The caller holds the lock.
 func (s *Space) maySend() bool {
 	delaysKeepalive := s.window.isFull() && s.needsSession() && !s.closed
-	return len(s.sent) < maxSent && !delaysKeepalive
+	return len(s.sent) < maxSent && !delaysKeepalive && (!s.scout.isOut || s.closed)
 }

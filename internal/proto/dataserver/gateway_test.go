@@ -385,3 +385,36 @@ func TestFloodOfLists(t *testing.T) {
 		}
 	}
 }
+
+// TestScout: after changes of the ring, many open writes take effect at once, and only losses cause retransmissions.
+func TestScout(t *testing.T) {
+	const puts, most = 40, 43 // with two scouts, and one later write
+	body := []byte(`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", 16000) + `"}`)
+	for _, survivors := range []int{puts, 30, 0} {
+		w := newWorld(1)
+		w.ask(string(body), nil, 1<<20)
+		w.fx.Replies = nil
+		put := func(i int) {
+			w.g.HandleJSONRequest(w.now, &JSONRequest{From: uint64(i), Body: body, Most: 1 << 20}, &w.fx)
+		}
+		for i := range puts {
+			put(i)
+		}
+		w.fx.Updates = w.fx.Updates[:survivors]
+		w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
+		w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
+		put(puts)
+		carried := 0
+		w.lose = func() bool { carried++; return false }
+		w.run()
+		w.answers(t)
+		for i := range uint64(puts + 1) {
+			if w.got[i].Outcome != datajson.Done {
+				t.Fatalf("with %d survivors, write %d ends with %+v", survivors, i, w.got[i])
+			}
+		}
+		if carried > most {
+			t.Errorf("GOODPUT: with %d survivors, the ring carries %d updates, want at most %d", survivors, carried, most)
+		}
+	}
+}

@@ -37,3 +37,10 @@ const (
 
 // MinShortLease is the shortest lease that a program can ask for.
 const MinShortLease = time.Second
+
+// NeedsScout reports whether a client retransmits only its newest operation after a change of the ring, and the others
+// only if they turn out to be lost. That costs a round trip and a further copy of the newest one, so it pays only
+// behind many bytes. docs/protocol/overload.md has the rule.
+func NeedsScout(openBytes, newestBytes int) bool {
+	return openBytes > 192<<10 && newestBytes <= openBytes/4
+}

@@ -1,0 +1,72 @@
+// SPDX-License-Identifier: Apache-2.0
+
+package replicated
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
+	"evensong/internal/testing/testwire"
+)
+
+// After changes of the ring, many open operations take effect, and only losses cause retransmissions.
+func TestScout(t *testing.T) {
+	const puts = 40
+	value := strings.Repeat("x", update.MaxSharedBytes) // each operation has a frame of its own
+	for name, row := range map[string]struct {
+		loses      func(t frame.NativeType, n int) bool // the nth update or answer
+		mostCopies int
+	}{
+		"nothing is lost": {func(frame.NativeType, int) bool { return false }, 2},
+		"some updates":    {func(t frame.NativeType, n int) bool { return t == frame.NativeUpdate && n/5 == 6 }, 13},
+		"all updates":     {func(t frame.NativeType, n int) bool { return t == frame.NativeUpdate && n <= puts }, puts + 2},
+		"the scout, too":  {func(t frame.NativeType, n int) bool { return t == frame.NativeUpdate && n <= puts+2 }, puts + 4},
+		"an answer":       {func(t frame.NativeType, n int) bool { return t == frame.NativeAnswer && n == 1 }, puts + 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 1, func(t *testing.T, c *cluster) {
+				m := mapOf[string](t, c.open(), "m")
+				must(t, m.Put(t.Context(), "first", ""))
+				seen := map[frame.NativeType]int{}
+				c.Set(func() {
+					c.Daemons[0].Holds = []frame.NativeType{frame.NativeUpdate} // they wait, as in the daemon's queue
+					c.Filter = func(f testwire.Frame) []testwire.Frame {
+						if seen[f.Type]++; row.loses(f.Type, seen[f.Type]) {
+							return nil
+						}
+						return []testwire.Frame{f}
+					}
+				})
+				var all sync.WaitGroup
+				for i := range puts {
+					all.Go(func() {
+						if err := m.Put(t.Context(), fmt.Sprint(i), value); err != nil {
+							t.Errorf("OUTCOME: %v", err)
+						}
+					})
+				}
+				for range 2 {
+					time.Sleep(10 * time.Millisecond)
+					c.Change(func() {})
+				}
+				time.Sleep(10 * time.Millisecond)
+				c.Set(func() { c.Daemons[0].Holds = nil })
+				all.Wait()
+				time.Sleep(time.Second)
+				c.Set(func() {
+					if copies := seen[frame.NativeUpdate] - puts; copies > row.mostCopies {
+						t.Errorf("GOODPUT: %d retransmissions, want at most %d", copies, row.mostCopies)
+					}
+				})
+				if n := c.Len("m"); n != puts+1 {
+					t.Errorf("OUTCOME: the map has %d entries", n)
+				}
+			})
+		})
+	}
+}
