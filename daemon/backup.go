@@ -129,7 +129,7 @@ func (d *Daemon) withSession(ctx context.Context, needsMajority bool,
 			return err
 		}
 	}
-	conn, err := d.Dial(ctx, client.WithMembership(false))
+	conn, err := d.Dial(ctx, client.WithMembership(false), dataclient.Option())
 	if err != nil {
 		return err
 	}

@@ -50,8 +50,8 @@ type Session struct {
 	asked  int
 }
 
-// Option makes Dial refuse a daemon that is too old for these requests. Only a session that asks for frames about data
-// learns that from its welcome.
+// Option declares a session that is only for data, so that it does not exempt its daemon from roll calls. It also makes
+// Dial refuse a daemon that is too old for these requests, which only such a session learns from its welcome.
 func Option() client.Option {
 	return datalink.Option[client.Option](func(datalink.Conn) datalink.Handler { return ignorer{} })
 }
