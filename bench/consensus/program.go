@@ -75,7 +75,7 @@ const (
 //	keys ROW N             use so many keys in a load, and put them unless they exist
 //	open ROW CALLERS       prepares a load of etcd's clients: see scenes
 //	run ROW CALLERS TIME   counts the operations of a load
-//	overload CALLERS TIME  counts the puts that meet their deadline
+//	overload N TIME LIMIT  counts the puts of N callers that succeed within LIMIT; 0s: no deadline
 //	close                  ends the streams and leases of a scene
 //	compact                lets Raft take a snapshot
 //	stand OPTION           takes part in an election: see elections
@@ -183,7 +183,7 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 	case "run":
 		return p.rate(ctx, loadNamed(args[0]), number(1), duration(2))
 	case "overload":
-		return p.overload(ctx, number(0), duration(1)), nil
+		return p.overload(ctx, number(0), duration(1), duration(2)), nil
 	case "close":
 		err = p.scene.close()
 		p.scene = nil

@@ -23,6 +23,7 @@ const (
 	serverTable       = "µs of CPU time at the called servers"
 	transactionTable  = "throughput, as a multiple of etcd's"
 	overloadTable     = "successful / failed writes a second"
+	narrowTable       = "successful / failed writes a second on narrow links"
 	leaderTable       = "ms without an application leader"
 	restartTable      = "ms for an update during restarts"
 	memoryTable       = "peaks in MiB"
