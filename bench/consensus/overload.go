@@ -133,8 +133,10 @@ func (c *cluster) overloadNarrow(ctx context.Context, row narrowRow, d time.Dura
 	if row.crashes {
 		d *= 3
 		crash.Go(func() {
-			victim := c.Daemons[(c.first+1)%len(c.Daemons)]
+			i := (c.first + 1) % len(c.Daemons)
+			victim := c.Daemons[i]
 			crashErr = run.Pause(ctx, warmTime(row.deadline)+d/30)
+			c.members[i].program().Kill() // or it would move, and its copy of the map would need a third of a link
 			victim.Kill()
 			crashErr = cmp.Or(crashErr, run.Pause(ctx, downTime), victim.Start())
 		})
