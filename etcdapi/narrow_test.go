@@ -33,9 +33,9 @@ type narrowRow struct {
 func TestNarrowLinks(t *testing.T) {
 	testlong.Test(t, "many calls")
 	usual := map[narrowRow]bool{
-		{"etcd", 450, 0, "late"}:               true,
-		{"go", 2000, 5 * time.Second, "early"}: true,
-		{"go", 450, 0, "late"}:                 true,
+		{"etcd", 450, 0, "late"}:              true,
+		{"go", 450, 5 * time.Second, "early"}: true,
+		{"go", 450, 0, "late"}:                true,
 	}
 	for _, api := range []string{"go", "etcd"} {
 		for _, callers := range []int{450, 2000} {
