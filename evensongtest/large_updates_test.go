@@ -13,14 +13,17 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/update"
 	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
 
-// Large updates take little more than their time on the link, from a program's first call on. Its lock holds.
+// The largest updates take little more than their time on the link, from a program's first call on. Its lock holds,
+// and no roll call excludes its daemon.
 func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
 	testlong.Test(t, "large data")
-	for bits, size := range map[int]int{10e6: 1<<20 - 1000, 100e6: 8 << 20} {
+	const size = min(update.MaxValue-1000, 8<<20)
+	for _, bits := range []int{10e6, 100e6} {
 		synctest.Test(t, func(t *testing.T) {
 			c := Start(t, "a", "b", "c")
 			for _, d := range []string{"a", "b", "c"} {
@@ -30,15 +33,18 @@ func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
 			m := openMap[string](t, s, "files")
 			held := keepLock(t, s, "lock")
 			time.Sleep(5 * time.Second)
-			onLink := time.Duration(2*8*size) * time.Second / time.Duration(bits)
+			onLink := 2 * 8 * size * time.Second / time.Duration(bits)
 			for i := range 3 {
 				began := time.Now()
 				err := m.Put(t.Context(), "k", strings.Repeat("x", size))
 				took := time.Since(began)
 				t.Logf("%d Mbit/s, put %d: %v, of which the link needs %v", bits/1e6, i, took, onLink)
 				if err != nil || took > onLink*3/2 || held.Err() != nil {
-					t.Fatalf("the put ends with %v, and the lock with %v", err, held.Err())
+					t.Fatalf("LIVE-14: the put ends with %v, and the lock with %v", err, held.Err())
 				}
+			}
+			if n := (&stage{Cluster: c}).verdicts(); n > 0 {
+				t.Errorf("LIVE-14: %d verdicts against a daemon whose data arrives", n)
 			}
 		})
 	}

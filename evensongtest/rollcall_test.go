@@ -256,25 +256,67 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 	}
 }
 
-// TestRollCallSparesBusyDaemon: a daemon that its own clients delay stays in the ring. A later stall excludes it.
+// TestRollCallSparesBusyDaemon: the patience with a daemon that its own work delays follows the length of its delays.
 func TestRollCallSparesBusyDaemon(t *testing.T) {
-	onStage(t, Config{}, 3, func(s *stage) {
-		m := s.numbers(s.daemons[0])
-		busy := s.daemons[1]
-		s.locked(func() {
-			busy.node.HandleBusy(busy.clock(), &busy.fx)
-			busy.perform()
-		})
-		for _, want := range []bool{false, true} {
-			s.stall(busy, 5*ms, 100*ms)
-			s.update(m, 5*ms, time.Second)
-			n := s.verdicts()
-			if (n > 0) != want {
-				t.Errorf("LIVE-14: %d verdicts, want some: %v", n, want)
+	for _, row := range []struct {
+		delay, ago, stall time.Duration
+		isExcluded        bool
+	}{
+		{12 * ms, 100 * ms, 50 * ms, false},
+		{12 * ms, 100 * ms, 100 * ms, true},
+		{12 * ms, 9 * time.Second, 50 * ms, true},
+		{50 * ms, 100 * ms, 200 * ms, false},
+		{50 * ms, 9 * time.Second, 100 * ms, true},
+	} {
+		onStage(t, Config{}, 3, func(s *stage) {
+			m := s.numbers(s.daemons[0])
+			busy := s.daemons[1]
+			s.locked(func() {
+				busy.node.HandleBusy(busy.clock(), &busy.fx)
+				busy.perform()
+			})
+			s.stall(busy, 5*ms, row.delay)
+			s.locked(func() { // as the kernel's timestamps tell a real daemon
+				s.net.After(4*ms+row.delay, func() { busy.node.SetSocketWait(row.delay) })
+				s.net.After(6*ms+row.delay, func() { busy.node.SetSocketWait(0) })
+			})
+			s.update(m, ms, 100*ms)
+			time.Sleep(row.ago)
+			s.stall(busy, 5*ms, row.stall)
+			s.update(m, ms, 400*ms)
+			if n := s.verdicts(); (n > 0) != row.isExcluded {
+				t.Errorf("%+v: LIVE-14: %d verdicts", row, n)
 			}
-			time.Sleep(8 * time.Second)
+		})
+	}
+}
+
+// TestRollCallUnderLoss: a little loss does not lengthen the usual pause.
+func TestRollCallUnderLoss(t *testing.T) {
+	testlong.Test(t, "a long simulation")
+	for _, share := range []float64{0.01, 0.05} {
+		var pauses []time.Duration
+		for seed := range uint64(61) {
+			onStage(t, Config{Seed: seed, Delay: ms / 2}, 3, func(s *stage) {
+				victim := s.daemons[seed%3]
+				m := s.numbers(s.other(victim))
+				s.locked(func() {
+					for _, d := range s.daemons {
+						lossy(share, true, false)(d)
+					}
+				})
+				s.update(m, 100*ms, 3*time.Second)
+				s.stall(victim, 50*ms+s.within(50*ms), 500*ms)
+				pauses = append(pauses, s.update(m, 5*ms, 300*ms).longest())
+			})
 		}
-	})
+		slices.Sort(pauses)
+		median := pauses[len(pauses)/2]
+		t.Logf("%.0f %% loss: the median pause is %v, and the longest %v", 100*share, median, slices.Max(pauses))
+		if median > 50*ms {
+			t.Errorf("LIVE-14: at %.0f %% loss, the median pause is %v", 100*share, median)
+		}
+	}
 }
 
 // With RollCallOn, a daemon with group members is excluded too.

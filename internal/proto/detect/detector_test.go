@@ -158,9 +158,17 @@ func TestRollCallVerdictEndsWithPacket(t *testing.T) {
 
 func TestBusyDaemonIsNotAccusable(t *testing.T) {
 	f := newFixture(3, ms)
+	f.rows[1].Level, f.rows[2].Level = packet.BusyLevel, packet.BusyLevel
 	f.ObserveBusy(f.now)
 	expect(t, "must announce", f.HasLeftRollCall(f.now), true)
-	expect(t, "condition while busy", f.Condition(f.now), packet.CallsRoll)
+	expect(t, "condition while busy", f.Condition(f.now), packet.CallsRoll|packet.Busy)
+	f.rows[2].Level--
+	expect(t, "condition beside the previous release", f.Condition(f.now), packet.CallsRoll)
+	f.rows[2].Level++
+	f.ObserveSent(f.now)
+	f.ObserveDelay(f.now, 40*ms)
+	expect(t, "must announce a long delay", f.HasLeftRollCall(f.now), true)
+	expect(t, "condition after it", f.Condition(f.now), packet.CallsRoll)
 	f.pass(8 * time.Second)
 	expect(t, "condition afterwards", f.Condition(f.now), packet.CallsRoll|packet.Accusable)
 }

@@ -24,10 +24,10 @@ type loss struct {
 	oneRow      bool // the last packet had one row, and so perhaps an older version (membership/brief.go)
 }
 
-// noteVersion measures the loss by the version of a packet that came from r itself, with a number of rows. It
-// reports whether packets are missing. A packet with one or two rows shows no loss. Either it is an introduction, which
-// skips versions (membership/addresses.go), or only two daemons are left, and they need each other.
-func (l *loss) noteVersion(r *peers.Row, version uint64, rows int) (hasGap bool) {
+// noteVersion measures the loss by the version of a packet that came from r itself, with a number of rows. A packet
+// with one or two rows shows no loss. Either it is an introduction, which skips versions (membership/addresses.go), or
+// only two daemons are left, and they need each other.
+func (l *loss) noteVersion(r *peers.Row, version uint64, rows int) {
 	afterOneRow := l.oneRow
 	l.oneRow = rows == 1
 	switch {
@@ -38,21 +38,16 @@ func (l *loss) noteVersion(r *peers.Row, version uint64, rows int) (hasGap bool)
 		l.Note(-1)
 	case version > r.DirectVersion && version-r.DirectVersion <= outageMisses:
 		l.Note(int(version - r.DirectVersion - 1))
-		return version > r.DirectVersion+1
 	}
-	return false
 }
 
 // ObserveVersion measures the loss by the version of a packet from r, with a number of rows. Call it before
-// r.DirectVersion changes. It remembers a gap in the packets of a member, unless a stall of this daemon explains it.
+// r.DirectVersion changes.
 func (d *Detector) ObserveVersion(now time.Duration, r *peers.Row, version uint64, rows int) {
 	if d.LacksCPU(now) && version != r.DirectVersion+1 {
 		return // its own socket may drop the packets of a starved daemon
 	}
-	hasGap := d.losses.Of(r).noteVersion(r, version, rows)
-	if hasGap && d.table.Members.Has(r.Slot) && !d.health.HasStalled(d.healthTime(now)) {
-		d.lossAt = now
-	}
+	d.losses.Of(r).noteVersion(r, version, rows)
 }
 
 // ObservePoorLinks takes the daemons whose packets r loses, by its own report.

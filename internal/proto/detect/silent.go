@@ -33,6 +33,10 @@ const (
 	MaxRollCall = peers.LargeAt
 )
 
+// shortDelayParts divides the token timeout into the longest delay with which a daemon says packet.Busy: 31 ms by
+// default, or half of the silence that a roll call then tolerates.
+const shortDelayParts = 8
+
 // Audience says which programs at this daemon would notice a short exclusion.
 type Audience struct {
 	OfThis bool // of this daemon: they use groups or messages
@@ -47,6 +51,7 @@ type audience struct {
 	Audience
 	ofThisUntil, ofAnyUntil time.Duration
 	busyUntil               time.Duration // until then, the daemon's own work can explain its silence
+	delayedUntil            time.Duration // until then, that work can explain a long silence
 }
 
 // ObserveAudience takes a change of the audience. It reports whether the caller must call Update, and announce the
@@ -70,14 +75,27 @@ func (d *Detector) ObserveAudience(now time.Duration, a Audience) bool {
 	return begins && !d.sites.distant.Empty()
 }
 
-// ObserveBusy records that this daemon's own work can delay it, so that no roll call may accuse it for a while.
+// ObserveBusy records that this daemon's own work can delay it, so that roll calls are patient for a while.
 func (d *Detector) ObserveBusy(now time.Duration) {
 	d.audience.busyUntil = now + health.Memory*d.cfg.TokenTimeout
 }
 
+// ObserveDelay records how long a timer or a datagram has waited for this daemon. It reports whether that is long.
+func (d *Detector) ObserveDelay(now, delay time.Duration) bool {
+	isLong := delay > d.cfg.TokenTimeout/shortDelayParts
+	if isLong {
+		d.audience.delayedUntil = now + health.Memory*d.cfg.TokenTimeout
+	}
+	return isLong
+}
+
 // HasLeftRollCall reports whether this daemon has ceased to call the roll, or to be accusable, since its last packet.
 func (d *Detector) HasLeftRollCall(now time.Duration) bool {
-	return d.toldCondition&^d.Condition(now)&(packet.CallsRoll|packet.Accusable) != 0
+	c := d.Condition(now)
+	if c&packet.Accusable != 0 {
+		c |= packet.Busy
+	}
+	return d.toldCondition&^c&(packet.CallsRoll|packet.Accusable|packet.Busy) != 0
 }
 
 // Condition returns what Joins and probes say about this daemon.
@@ -109,10 +127,21 @@ func (d *Detector) Condition(now time.Duration) (c packet.Condition) {
 	case d.cfg.RollCall == RollCallOn:
 	case !usualTimers || a.OfAny || now < a.ofAnyUntil:
 		return c
-	case a.OfThis || now < a.ofThisUntil || now < a.busyUntil:
+	case a.OfThis || now < a.ofThisUntil:
 		return c | packet.CallsRoll
+	case now < a.busyUntil && (now < a.delayedUntil || d.hasOlderMember()):
+		return c | packet.CallsRoll
+	case now < a.busyUntil:
+		return c | packet.CallsRoll | packet.Busy
 	}
 	return c | packet.CallsRoll | packet.Accusable
+}
+
+// hasOlderMember reports whether a member would misread packet.Busy.
+func (d *Detector) hasOlderMember() bool {
+	return slices.ContainsFunc(d.table.Order, func(s int) bool {
+		return s != 0 && d.table.Members.Has(s) && d.table.Rows[s].Level < packet.BusyLevel
+	})
 }
 
 // AllowsRollCall reports whether the setting and the number of listed daemons allow roll calls.
@@ -120,20 +149,19 @@ func (d *Detector) AllowsRollCall() bool {
 	return d.cfg.Daemons <= MaxRollCall && d.cfg.RollCall != RollCallOff
 }
 
-// mayCallRoll reports whether all members take part in roll calls. After recent loss, silence proves nothing.
+// mayCallRoll reports whether all members take part in roll calls. On a poor link, silence proves nothing.
 func (d *Detector) mayCallRoll(now time.Duration) bool {
-	if d.Condition(now)&packet.CallsRoll == 0 || now-d.lossAt < health.Memory*d.cfg.TokenTimeout {
-		return false
-	}
-	return !slices.ContainsFunc(d.table.Order, func(s int) bool {
-		return s != 0 && d.table.Members.Has(s) && d.table.Rows[s].Condition&packet.CallsRoll == 0
+	return d.Condition(now)&packet.CallsRoll != 0 && !slices.ContainsFunc(d.table.Order, func(s int) bool {
+		r := d.table.Rows[s]
+		return s != 0 && d.table.Members.Has(s) && (r.Condition&packet.CallsRoll == 0 || d.HasPoorLink(r))
 	})
 }
 
-// Accusable returns the other members that a roll call may accuse now, as bits in ring order.
-func (d *Detector) Accusable(now time.Duration) (members uint16) {
+// Accusable returns the other members that a roll call may accuse now, and those of them that are busy. Both are bits
+// in ring order.
+func (d *Detector) Accusable(now time.Duration) (members, busy uint16) {
 	if !d.mayCallRoll(now) {
-		return 0
+		return 0, 0
 	}
 	i := 0
 	for _, s := range d.table.Order {
@@ -143,9 +171,12 @@ func (d *Detector) Accusable(now time.Duration) (members uint16) {
 		if d.table.Rows[s].Condition&packet.Accusable != 0 {
 			members |= 1 << i
 		}
+		if d.table.Rows[s].Condition&packet.Busy != 0 {
+			busy |= 1 << i
+		}
 		i++
 	}
-	return members
+	return members | busy, busy
 }
 
 // Excludable returns the names of the members that a roll call may exclude now, this daemon included.
@@ -161,7 +192,7 @@ func (d *Detector) Excludable(now time.Duration) (names []string) {
 		}
 		rest := d.table.Members
 		rest.Delete(s)
-		if d.table.Members.Has(s) && c&packet.Accusable != 0 && d.table.IsMajority(rest) {
+		if d.table.Members.Has(s) && c&(packet.Accusable|packet.Busy) != 0 && d.table.IsMajority(rest) {
 			names = append(names, d.table.Rows[s].ID.Name)
 		}
 	}

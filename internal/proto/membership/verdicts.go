@@ -151,11 +151,18 @@ func (m *Machine) SetAudience(now time.Duration, a detect.Audience, fx *Effects)
 	m.tellWithdrawal(now, fx)
 }
 
-// HandleBusy reports that this daemon's own work can delay it. Its silence then proves nothing for a while. Otherwise
+// HandleBusy reports that this daemon's own work can delay it. Roll calls then wait longer for it. Otherwise
 // greedy clients could get their daemon excluded.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.detector.ObserveBusy(now)
 	m.tellWithdrawal(now, fx)
+}
+
+// HandleDelay reports how long a timer or a datagram has waited for this daemon.
+func (m *Machine) HandleDelay(now, delay time.Duration, fx *Effects) {
+	if m.detector.ObserveDelay(now, delay) {
+		m.tellWithdrawal(now, fx)
+	}
 }
 
 // tellWithdrawal tells the other daemons at once if this one no longer calls the roll, or may no longer be accused.

@@ -73,7 +73,7 @@ func (m *Machine) tellAudience(now time.Duration) {
 // AllowsRollCall reports whether the configuration allows roll calls. If not, the host need not call HandleBusy.
 func (m *Machine) AllowsRollCall() bool { return m.order.AllowsRollCall() }
 
-// HandleBusy reports that the daemon's process does work that can delay its loop. Roll calls then spare it.
+// HandleBusy reports that the daemon's process does work that can delay its loop. Roll calls then wait longer.
 func (m *Machine) HandleBusy(now time.Duration, fx *Effects) {
 	m.begin()
 	m.order.HandleBusy(now, &m.ofx)
