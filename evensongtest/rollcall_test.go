@@ -237,12 +237,23 @@ func TestRollCallIsUnseen(t *testing.T) {
 
 // TestVerdictExcludesNoOtherDaemon: a daemon with a group member stalls during the changes that a roll call causes.
 func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
-	for _, at := range testlong.Cases(t, 7, moments(120*ms, 165*ms, 1300*time.Microsecond)) {
+	try := func(at time.Duration, isBusy bool) {
 		onStage(t, Config{Seed: uint64(at)}, 5, func(s *stage) {
 			sound, silent, spared := s.daemons[0], s.daemons[1], s.daemons[3]
 			m := s.numbers(sound)
 			s.join(s.Dial(spared.Name))
-			s.stall(silent, 100*ms, 60*ms)
+			if isBusy {
+				s.locked(func() {
+					silent.node.HandleBusy(silent.clock(), &silent.fx)
+					silent.perform()
+					// The kernel's timestamps tell a real daemon of its stall.
+					s.net.After(189*ms, func() { silent.node.SetSocketWait(90 * ms) })
+					s.net.After(191*ms, func() { silent.node.SetSocketWait(0) })
+				})
+				s.stall(silent, 100*ms, 90*ms)
+			} else {
+				s.stall(silent, 100*ms, 60*ms)
+			}
 			s.stall(spared, at, 160*ms)
 			s.update(m, 5*ms, 600*ms)
 			s.locked(func() {
@@ -253,6 +264,12 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 				}
 			})
 		})
+	}
+	for _, at := range testlong.Cases(t, 7, moments(120*ms, 165*ms, 1300*time.Microsecond)) {
+		try(at, false)
+	}
+	for _, at := range testlong.Cases(t, 4, moments(157*ms, 161*ms, 250*time.Microsecond)) {
+		try(at, true)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"evensong/internal/proto/frame"
@@ -69,4 +70,40 @@ func TestScout(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A large update is no scout, because its second copy would stop a slow link for seconds.
+func TestLargeUpdateIsNoScout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var link uplink
+		c := newCluster(t, 1)
+		_, m := link.open(t, c)
+		must(t, m.Put(t.Context(), "first", ""))
+		c.Set(func() {
+			c.Filter = func(f testwire.Frame) []testwire.Frame {
+				if f.Type == frame.NativeUpdate {
+					return nil
+				}
+				return []testwire.Frame{f}
+			}
+		})
+		var all sync.WaitGroup
+		for i, size := range []int{10, 1e6, 1e6, 1e6, 1e6, 1e6} {
+			all.Go(func() {
+				if err := m.Put(t.Context(), fmt.Sprint(i), strings.Repeat("x", size)); err != nil {
+					t.Errorf("put %d: %v", i, err)
+				}
+			})
+			time.Sleep(time.Millisecond)
+		}
+		link.perSecond.Store(400_000)
+		link.carried.Store(0)
+		c.Set(func() { c.Filter = nil })
+		c.Change(func() {})
+		all.Wait()
+		time.Sleep(time.Minute)
+		if n := link.carried.Load(); n > 5_100_000 {
+			t.Errorf("the program has sent %d bytes to repeat five updates of 1 MB", n)
+		}
+	})
 }

@@ -390,7 +390,8 @@ func TestFloodOfLists(t *testing.T) {
 func TestScout(t *testing.T) {
 	const puts, most = 40, 43 // with two scouts, and one later write
 	body := []byte(`{"do":"put","map":"m","key":"k","value":"` + strings.Repeat("x", 16000) + `"}`)
-	for _, survivors := range []int{puts, 30, 0} {
+	for _, row := range []struct{ survivors, later int }{{puts, 1}, {30, 1}, {0, 1}, {0, 0}} {
+		survivors := row.survivors
 		w := newWorld(1)
 		w.ask(string(body), nil, 1<<20)
 		w.fx.Replies = nil
@@ -403,12 +404,14 @@ func TestScout(t *testing.T) {
 		w.fx.Updates = w.fx.Updates[:survivors]
 		w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
 		w.g.HandleStatus(w.now, Status{Commits: true}, &w.fx)
-		put(puts)
+		for i := range row.later {
+			put(puts + i)
+		}
 		carried := 0
 		w.lose = func() bool { carried++; return false }
 		w.run()
 		w.answers(t)
-		for i := range uint64(puts + 1) {
+		for i := range uint64(puts + row.later) {
 			if w.got[i].Outcome != datajson.Done {
 				t.Fatalf("with %d survivors, write %d ends with %+v", survivors, i, w.got[i])
 			}

@@ -103,7 +103,7 @@ func (f *fixture) receive(r *peers.Row) {
 		Timing: packet.Timing{Echoes: []packet.Echo{{Stamp: packet.StampOf(f.now - path.trip)}}},
 	}
 	f.ObserveTiming(f.now, r, &j.Timing, &f.slots)
-	f.ObserveCondition(r, &j)
+	f.ObserveCondition(f.now, r, &j)
 }
 
 // vetoed returns the slots of the vetoed peers, as text.

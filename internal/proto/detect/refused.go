@@ -22,6 +22,7 @@ type silence struct {
 	refusals  int           // packets in a row that its host has refused
 	misjudged bool          // it has sent a packet after a verdict by refusals
 	silentAt  time.Duration // of the last verdict of a roll call; zero: there was none
+	busyUntil time.Duration // until then, a roll call may have accused it because it had said packet.Busy
 }
 
 // ObserveRefusal records that the host at an address has refused a packet. It returns the daemon there, or nil if the

@@ -244,14 +244,19 @@ func (d *Detector) MaybeSpareAccuser(now time.Duration, r *peers.Row, proposal p
 		return false
 	}
 	for _, s := range d.table.Order {
-		condition := d.table.Rows[s].Condition
-		if s == 0 {
-			condition = d.Condition(now)
-		}
-		if accused.Has(s) && (condition&packet.Accusable == 0 || !d.table.Rows[s].Heard.Has(r.Slot)) {
+		if accused.Has(s) && (!d.wasAccusable(now, d.table.Rows[s]) || !d.table.Rows[s].Heard.Has(r.Slot)) {
 			return false
 		}
 	}
 	d.patient = true
 	return true
+}
+
+// wasAccusable reports whether a recent verdict can have named r. A busy daemon ceases to say packet.Busy after the
+// long delay that has caused the verdict.
+func (d *Detector) wasAccusable(now time.Duration, r *peers.Row) bool {
+	if r.Slot == 0 {
+		return d.Condition(now)&packet.Accusable != 0 || now < d.audience.busyUntil
+	}
+	return r.Condition&(packet.Accusable|packet.Busy) != 0 || now < d.silences.Of(r).busyUntil
 }

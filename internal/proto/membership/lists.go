@@ -31,7 +31,7 @@ func (m *Machine) takeLists(r *peers.Row, j *packet.Join, slots *peers.SlotMap, 
 	r.Listed = slots.Of(j.Listed)
 	m.adoptList(r)
 	r.Level, r.Placed = j.Level, j.Flags&packet.InPlace != 0
-	withdraws, needsUpdate := m.detector.ObserveCondition(r, j)
+	withdraws, needsUpdate := m.detector.ObserveCondition(r.HeardAt, r, j)
 	if withdraws {
 		fx.Notes = append(fx.Notes, Note{Kind: NotePeerStaysOut, Peer: r.ID, Reason: m.whyOut(r.HeardAt, r)})
 	}

@@ -40,7 +40,7 @@ const MinShortLease = time.Second
 
 // NeedsScout reports whether a client retransmits only its newest operation after a change of the ring, and the others
 // only if they turn out to be lost. That costs a round trip and a further copy of the newest one, so it pays only
-// behind many bytes. docs/protocol/overload.md has the rule.
+// behind many bytes, and for a small one. docs/protocol/overload.md has the rule.
 func NeedsScout(openBytes, newestBytes int) bool {
-	return openBytes > 192<<10 && newestBytes <= openBytes/4
+	return openBytes > 192<<10 && newestBytes <= min(openBytes/4, 128<<10)
 }
