@@ -56,7 +56,7 @@ func TestReplace(t *testing.T) {
 		s.stop("a")
 		s.add("d", 1, 2)
 		voters := must(s.members["b"].Voters(ctx))
-		if fmt.Sprint(voters) != "[{a false false} {b true true} {d true true}]" {
+		if fmt.Sprint(voters) != "[{a false false } {b true true } {d true true }]" {
 			t.Errorf("VOTERS: %v", voters)
 		}
 	})

@@ -51,9 +51,9 @@ var (
 			"peer-certificate peer-key peer-name packet-bytes datagram-path")},
 		{"Ring", strings.Fields("token-timeout fast-exclusion timer-profile lookup-timeout accelerated-ring window " +
 			"personal-window accelerated-window")},
-		{"Replicated data", strings.Fields("data-voters join data-durability data-limit etcd-listen etcd-advertise " +
-			"etcd-reads etcd-metrics-listen etcd-progress-interval etcd-token-timeout etcd-max-request-bytes " +
-			"etcd-max-txn-ops")},
+		{"Replicated data", strings.Fields("data-voters join first-voters data-durability data-limit etcd-listen " +
+			"etcd-advertise etcd-reads etcd-metrics-listen etcd-progress-interval etcd-token-timeout " +
+			"etcd-max-request-bytes etcd-max-txn-ops")},
 		{"Addresses for clients", strings.Fields("listen unix-socket unix-mode unix-group runtime-dir")},
 		{"Limits for clients", strings.Fields("max-clients client-timeout max-message client-bytes client-hard-bytes all-client-bytes max-session-messages slow-client slow-client-stall slow-client-wait")},
 		{"TLS for clients", strings.Fields("tls-certificate tls-key tls-client-ca tls-client-auth tls-required")},

@@ -79,6 +79,7 @@ var kinds = []struct{ prefix, event string }{
 	{"cannot notify the service manager", Configuration},
 	{"no configuration file", Configuration},
 	{"the address of this daemon", Configuration},
+	{"the advertised host name", Configuration},
 	{"refusing a daemon of a release", Configuration},
 	{"this daemon runs an older release", Configuration},
 	{"peers: ", Configuration},

@@ -31,7 +31,7 @@ var weights = []row{
 	{4, []string{"internal/sim"}, []string{"TestLinearEarly"}},
 	packages(9, "evensongtest"),
 	packages(8, "internal/testing/scenario", "internal/testing/scenario/machinetest",
-		"internal/testing/scenario/datatest"),
+		"internal/testing/scenario/datatest", "internal/testing/scenario/jointest"),
 	packages(6, "internal/proto/replica"),
 	packages(3, "internal/proto/membership", "internal/proto/health", "internal/proto/ring",
 		"internal/proto/congestion", "internal/proto/peers", "internal/proto/detect"),
