@@ -32,9 +32,8 @@ All programs that the command has started end with it: they get SIGTERM, and 5 s
 SIGKILL, they do, too. Only a server that has detached with setsid stays, and only if the command ends by itself.
 
 This program cannot end work behind ssh or sudo, or in a container that the command starts. Check the token there. It
-also needs its helper processes job-holder and job-keeper: do not kill or stop both. While the command runs, job-keeper
-holds a copy of this program in memory, and so survives "kill -9 $(pidof evensong)". It has no copy if memory is short,
-or if the system forbids such copies.
+also needs its helper processes job-holder and job-keeper: do not kill or stop both. job-keeper survives
+"kill -9 $(pidof evensong)", unless the system forbids programs in memory.
 
 On macOS, FreeBSD and Linux without /proc, only the command's process group ends. Ctrl-Z is ignored there, Ctrl-C does
 not end a calling script, and a command in a pipe cannot read the terminal. On Windows only the command itself ends.

@@ -60,6 +60,7 @@ func (l *link) receive() (m message, err error) {
 // init turns this process into a helper if it has the name of one. So each program with this package can be its own
 // helper, a test too. The holder goes on to main, with the command line of the stand-in.
 func init() {
+	os.Args = undisguise(os.Args)
 	if len(os.Args) != 2 || os.Args[0] != holderName && os.Args[0] != keeperName {
 		return
 	}

@@ -17,6 +17,4 @@ func Pid() int { return os.Getpid() }
 
 func relayedSignals() <-chan os.Signal { return nil }
 
-func copyProgram() *os.File { return nil }
-
-func (j *Job) launch(_ lease, _ *os.File, env []string) (command, error) { return j.startGroup(env) }
+func (j *Job) launch(_ lease, env []string) (command, error) { return j.startGroup(env) }

@@ -5,7 +5,6 @@ package lock
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/exec"
 	"syscall"
@@ -23,20 +22,26 @@ type kept struct {
 	restore func() // lets Ctrl-Z stop this process again
 }
 
-// launch starts the command. The keeper runs from program, unless that is nil or the system refuses it.
-func (j *Job) launch(l lease, program *os.File, env []string) (command, error) {
+// launch starts the command. If the system refuses the disguise of the keeper, that runs as this program.
+func (j *Job) launch(l lease, env []string) (command, error) {
 	if !canHelp() {
 		return j.startGroup(env)
 	}
-	k := &kept{keeper: helper(keeperName, syscall.SIGCONT), lease: l, restore: func() {}}
-	if program != nil {
-		k.keeper.Path = fmt.Sprint("/proc/self/fd/", program.Fd())
+	k := &kept{lease: l, restore: func() {}}
+	start := func(keeper *exec.Cmd) (err error) {
+		k.keeper = keeper
+		j.connect(keeper, env)
+		k.link, err = startHelper(keeper, j.Command, message{KillTime: j.killTime, Until: k.until()})
+		return err
 	}
-	j.connect(k.keeper, env)
-	var err error
-	k.link, err = startHelper(k.keeper, j.Command, message{KillTime: j.killTime, Until: k.until()})
-	if err != nil && program != nil {
-		return j.launch(l, nil, env)
+	disguised := helper(keeperName, syscall.SIGCONT)
+	file, err := disguise(disguised)
+	if err == nil {
+		err = start(disguised)
+	}
+	_ = file.Close() // it may be nil
+	if err != nil {
+		err = start(helper(keeperName, syscall.SIGCONT))
 	}
 	if err != nil {
 		return nil, err

@@ -57,7 +57,7 @@ func (l fixedLease) HeldUntil() time.Time { return time.Time(l) }
 func TestKeeperKnowsLease(t *testing.T) {
 	for _, rest := range []time.Duration{-time.Second, 200 * time.Millisecond} {
 		j := Job{Command: []string{"sleep", "60"}, killTime: time.Hour}
-		c, err := j.launch(fixedLease(time.Now().Add(rest)), nil, nil)
+		c, err := j.launch(fixedLease(time.Now().Add(rest)), nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +75,7 @@ func (l renewedLease) HeldUntil() time.Time { return time.Now().Add(time.Duratio
 // The holder continues a stopped keeper, which would otherwise miss the end of the command and of the lease.
 func TestStoppedKeeper(t *testing.T) {
 	j := Job{Command: []string{"sh", "-c", "kill -STOP $PPID; exit 3"}, killTime: time.Hour}
-	c, err := j.launch(renewedLease(8*time.Second), nil, nil)
+	c, err := j.launch(renewedLease(8*time.Second), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func TestServerAfterSignal(t *testing.T) {
 		out, stdout := pipe(t)
 		command := []string{"env", "--default-signal", "sh", "-c", script}
 		j := Job{Command: command, Stdin: stdin, Stdout: stdout, killTime: c.killTime}
-		job, err := j.launch(nil, nil, nil)
+		job, err := j.launch(nil, nil)
 		if err != nil {
 			t.Fatal(err)
 		}

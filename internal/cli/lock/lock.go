@@ -302,10 +302,7 @@ func (r *runner) start(ctx context.Context, token replicated.Token) error {
 	// On Linux the end of this thread is a signal to the process that it has started.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	// The copy takes time, so it comes first: begin then sees a Ctrl-C that the command would have missed.
-	program := copyProgram()
-	c, err := r.begin(ctx, token, program)
-	program.Close() // it may be nil
+	c, err := r.begin(ctx, token)
 	if err != nil {
 		return err
 	}
@@ -325,14 +322,14 @@ func (r *runner) start(ctx context.Context, token replicated.Token) error {
 }
 
 // begin starts the command, unless the job has ended.
-func (r *runner) begin(ctx context.Context, token replicated.Token, program *os.File) (command, error) {
+func (r *runner) begin(ctx context.Context, token replicated.Token) (command, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	l, _ := ctx.(lease)
-	c, err := r.launch(l, program, append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token)))
+	c, err := r.launch(l, append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token)))
 	if err != nil {
 		return nil, cli.Exit(exitNotExecutable, err)
 	}
