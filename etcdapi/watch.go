@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -69,8 +70,13 @@ func (w *watchSender) awaitClient() {
 	}
 }
 
-// receive gives the daemon the requests of the client, one at a time.
+// requestKeyBytes of keys count as a further request, so that the waiting requests of a stream take little memory.
+const requestKeyBytes = 256
+
+// receive gives the daemon the requests of the client. It stops reading while too many of them wait.
 func (w *watchStream) receive(stream pb.Watch_WatchServer) {
+	var waiting atomic.Int64
+	taken := make(chan struct{}, 1)
 	for {
 		message, err := stream.Recv()
 		if err != nil {
@@ -83,15 +89,21 @@ func (w *watchStream) receive(stream pb.Watch_WatchServer) {
 		if r == nil {
 			continue
 		}
-		taken := make(chan struct{})
-		isOpen := w.ask(r, func() { close(taken) })
+		weight := int64(1 + (len(r.Key)+len(r.End))/requestKeyBytes)
+		waiting.Add(weight)
+		isOpen := w.ask(r, func() {
+			waiting.Add(-weight)
+			signal(taken)
+		})
 		if !isOpen {
 			return
 		}
-		select {
-		case <-taken:
-		case <-w.ctx.Done():
-			return
+		for waiting.Load() >= dataserver.MaxWatchRequests {
+			select {
+			case <-taken:
+			case <-w.ctx.Done():
+				return
+			}
 		}
 	}
 }

@@ -131,7 +131,7 @@ func (w *watchStream) give(c *dataserver.Call, ended func()) bool {
 }
 
 // ask gives the daemon a request. The daemon takes it with the next poll, or when the stream ends, and then runs taken.
-// Only one request may wait.
+// At most dataserver.MaxWatchRequests may wait.
 func (w *watchStream) ask(r *dataserver.WatchRequest, taken func()) bool {
 	if r.Do == dataserver.WatchCreate {
 		r.Pass, r.Refusal = w.authorize(w.ctx, access.Read)

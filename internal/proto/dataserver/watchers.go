@@ -21,6 +21,8 @@ const (
 	watcherCost = 320
 	// pollLength bounds the notices and the batches of a poll.
 	pollLength = 128
+	// MaxWatchRequests bounds the requests of a stream that wait for its next poll. A further one gets ErrBusy.
+	MaxWatchRequests = pollLength / 2
 	// AnyWatcher is the ID of a notice for a whole stream.
 	AnyWatcher = -1
 )
@@ -58,9 +60,10 @@ type watchStream struct {
 	heldBytes     int
 	spanned       *watcher // the last poll has ended with its span
 	nextID        int64
-	request, poll *Call // that wait
-	pass          Pass  // of the last watcher that was created
-	isUnjudged    bool  // see watch_rights.go
+	requests      []*Call // that wait; at most MaxWatchRequests
+	poll          *Call   // that waits
+	pass          Pass    // of the last watcher that was created
+	isUnjudged    bool    // see watch_rights.go
 	wantsProgress bool
 	isReady       bool
 }
@@ -121,8 +124,8 @@ func (ws *watchers) stream(number uint64) *watchStream {
 // await lets a request or a poll wait for the turn of its stream.
 func (ws *watchers) await(s *watchStream, c *Call, fx *Effects) {
 	switch {
-	case c.Do == CallWatch && s.request == nil:
-		s.request = c
+	case c.Do == CallWatch && len(s.requests) < MaxWatchRequests:
+		s.requests = append(s.requests, c)
 	case c.Do == CallPoll && s.poll == nil:
 		s.poll = c
 		ws.releaseBatches(s)
@@ -149,7 +152,7 @@ func (ws *watchers) hangUp(s *watchStream, fx *Effects) {
 	}
 	s.held = slices.Clone(s.held) // the caller may still read the notices of the last poll
 	ws.releaseBatches(s)
-	for _, c := range []*Call{s.request, s.poll} {
+	for _, c := range append(s.requests, s.poll) {
 		if c != nil {
 			fx.end(c, nil, ErrUnknown)
 		}
@@ -182,7 +185,7 @@ func (ws *watchers) enqueue(w *watcher) {
 }
 
 func (ws *watchers) markReady(s *watchStream) {
-	isAsked := s.request != nil || s.wantsProgress
+	isAsked := len(s.requests) > 0 || s.wantsProgress
 	hasWork := isAsked || s.isUnjudged || len(s.queue) > 0 || s.spanned != nil
 	if hasWork && !s.isReady && s.poll != nil {
 		s.isReady = true
@@ -241,11 +244,12 @@ func (ws *watchers) serveStream(s *watchStream, state *data.State, fx *Effects) 
 			return
 		}
 	}
-	if c := s.request; c != nil {
+	for _, c := range s.requests {
 		notices = ws.answer(notices, s, c.Watch, st)
-		s.request = nil
 		fx.end(c, state, nil)
 	}
+	ws.work -= len(s.requests) / 2 // a single request does not hold back the events
+	s.requests = nil
 	notices = ws.catchUp(notices, s, st)
 	if s.wantsProgress && len(s.queue) == 0 && s.spanned == nil {
 		s.wantsProgress = false
