@@ -213,17 +213,17 @@ func TestInterrupted(t *testing.T) {
 	from, to := filled(t), newCluster(t)
 	file, want := from.file("main"), from.export("main")
 	to.before = func(n int) error {
-		if n == 50 {
+		if n == 5 {
 			return errors.New("the session is lost")
 		}
 		return nil
 	}
 	err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{}, io.Discard)
-	if status(err) != cli.ExitUnknown || !strings.Contains(err.Error(), "the session is lost\n49 of 107 entries are imported") {
+	if status(err) != cli.ExitUnknown || !strings.Contains(err.Error(), "the session is lost\n56 of 107 entries are imported") {
 		t.Errorf("%v", err)
 	}
 	to.before = func(n int) error {
-		if n == 60 {
+		if n == 6 {
 			to.put("limits/eu", "3")
 		}
 		return nil

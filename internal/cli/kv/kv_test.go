@@ -24,7 +24,7 @@ import (
 // fake is a session with a daemon that has separate data.
 type fake struct {
 	user.Conn
-	t       *testing.T
+	t       testing.TB
 	g       *dataserver.Gateway
 	s       *data.State
 	fx      dataserver.Effects
@@ -33,7 +33,7 @@ type fake struct {
 	most    int
 }
 
-func newFake(t *testing.T) *fake {
+func newFake(t testing.TB) *fake {
 	f := &fake{t: t, g: dataserver.NewGateway(1), s: data.New(1), most: 1 << 20}
 	f.s.Apply(update.AppendRules(nil, data.Rules))
 	f.g.HandleState(0, 0, f.s, &f.fx)

@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -149,7 +150,6 @@ type list struct {
 	Answer
 	limit int // entries
 	room  int // bytes for more entries
-	bytes int // of the entries
 }
 
 func newList(r *Request, imported uint64, most int) *list {
@@ -161,24 +161,24 @@ func newList(r *Request, imported uint64, most int) *list {
 
 // add adds an entry if there is room for it. Otherwise the list ends here.
 func (l *list) add(e Entry) bool {
-	if len(l.Entries) == l.limit || l.bytes >= listBytes {
-		l.More = true
-		return false
-	}
-	n := len(encode(&e)) + 1 // with its comma
-	if n > l.room && len(l.Entries) == 0 {
-		e.Size, e.Value, e.Bytes = max(e.Size, len(e.Value)+len(e.Bytes)), nil, nil // it would fit into no answer
-		e.Disk = nil
-		n = len(encode(&e)) + 1
-	}
-	l.room -= n
-	l.bytes += n
-	if l.room < 0 {
+	if len(l.Entries) == l.limit || len(l.encoded) >= listBytes {
 		l.More = true
 		return false
 	}
 	l.Entries = append(l.Entries, e)
-	return true
+	last, before := &l.Entries[len(l.Entries)-1], len(l.encoded)
+	l.encoded = appendEncoded(l.encoded, last)
+	if len(l.encoded)-before >= l.room && len(l.Entries) == 1 {
+		last.Size = max(e.Size, len(e.Value)+len(e.Bytes)) // it would fit into no answer
+		last.Value, last.Bytes, last.Disk = nil, nil, nil
+		l.encoded = appendEncoded(nil, last)
+	}
+	l.encoded = append(l.encoded, ',')
+	l.room -= len(l.encoded) - before
+	if l.More = l.room < 0; l.More {
+		l.Entries, l.encoded = l.Entries[:len(l.Entries)-1], l.encoded[:before]
+	}
+	return !l.More
 }
 
 // listMap lists the entries of a map.
@@ -191,6 +191,7 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 	if IsStore(r.Space, r.Map) {
 		l.room -= len(`,"revision":9223372036854775807,"skipped":99999`)
 	}
+	l.Entries = make([]Entry, 0, min(r.Limit, s.Len(r.Space, r.Map), MaxPage))
 	skipped := 0
 	s.Scan(r.Space, r.Map, from, func(key, v []byte, version uint64) bool {
 		if len(key) < len(prefix) || string(key[:len(prefix)]) != prefix {
@@ -317,7 +318,7 @@ func Mistake(err error) Answer {
 // Size returns the bytes that the answer has in memory, roughly.
 func (a *Answer) Size() int {
 	const entryBytes = 200
-	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines) + len(a.Auth)
+	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines) + len(a.Auth) + len(a.encoded)
 	for i := range a.Entries {
 		e := &a.Entries[i]
 		n += entryBytes + len(e.Key) + len(e.KeyBytes) + len(e.Value) + len(e.Bytes)
@@ -328,7 +329,15 @@ func (a *Answer) Size() int {
 // Encode returns the answer as JSON. If it is longer than most, it returns an answer that says so. Lists are never too
 // long.
 func (a *Answer) Encode(most int) []byte {
-	b := encode(a)
+	rest := *a
+	if len(a.encoded) > 0 {
+		rest.Entries = []Entry{}
+	}
+	b := encode(&rest)
+	if len(a.encoded) > 0 {
+		const opening = `"entries":[`
+		b = slices.Insert(b, bytes.Index(b, []byte(opening))+len(opening), a.encoded[:len(a.encoded)-1]...)
+	}
 	if len(a.Lines) > 0 {
 		b = append(append(b, '\n'), a.Lines...)
 	}
@@ -340,9 +349,11 @@ func (a *Answer) Encode(most int) []byte {
 			"a copy, or by HTTP", len(a.Value)+len(a.Bytes))})
 }
 
-func encode(v any) []byte {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
+func encode(v any) []byte { return appendEncoded(nil, v) }
+
+func appendEncoded(to []byte, v any) []byte {
+	b := bytes.NewBuffer(to)
+	e := json.NewEncoder(b)
 	e.SetEscapeHTML(false) // values come back as they were stored
 	if err := e.Encode(v); err != nil {
 		panic("datajson: an answer that is no JSON: " + err.Error()) // value has checked it
