@@ -159,6 +159,7 @@ var directiveForms = map[string]string{
 	"duration": "", "word": "kindWord", "ignored": "kindWord", "logLevel": "kindWord", "choice": "kindWord",
 	"path": "kindText", "identity": "kindText", "permissions": "kindText", "methods": "kindText", "rulesFile": "kindText",
 	"timeStamp": "kindText", "eventFlags": "kindSet", "field": "kindFlag", "preciseTimeStamp": "kindFlag",
+	"joined": "kindBool",
 }
 
 // listDirectives lists the directives of the table of settings.

@@ -20,10 +20,6 @@ var knownFailures = []struct{ issue, pkg, test, seeds, text string }{
 	{"Late daemons", "evensongtest", "TestLateAtRandom", "271444271-271444271", "the healthy daemons have parted"},
 	{"Tiny packets", "internal/proto/membership", "TestJoinsOnVeryShortPaths/all/512", "1016-1016",
 		"LIVE-1: not within 30s"},
-	{"Tiny packets", "internal/proto/membership", "TestJoinsOnVeryShortPaths/all/537", "259765189-259765189",
-		"LIVE-1: not within 30s"},
-	{"Long timers after overload", "internal/sim", "TestSchedules/starved", "319989475-319989475",
-		"the overload is over, and d0 follows a token timeout"},
 }
 
 // TestKnownFailures fails if a known failure passes, or fails for another reason.
