@@ -102,6 +102,9 @@ func (e *Table) Put(p Place, entry []byte, snapshots uint64) {
 		e.splice(p, p.i+1, entry, snapshots)
 		return
 	}
+	if len(entry) > CopiedBytes && p.i > 0 && p.i < len(p.leaf.ends) && !p.leaf.fits(entry) {
+		p = e.divideAt(p, snapshots)
+	}
 	// A full leaf stays as it is. So keys that come in sorted order fill the leaves, and a large value is not copied.
 	followsFullLeaf := p.leaf != nil && p.i == len(p.leaf.ends) && !p.leaf.fits(entry)
 	if followsFullLeaf {
@@ -192,6 +195,16 @@ func (e *Table) splice(p Place, end int, entry []byte, snapshots uint64) {
 	} else {
 		e.divideLarge(p.k, l, snapshots)
 	}
+}
+
+// divideAt divides a leaf at a place, and returns the end of the first part. A large entry that comes there is copied
+// once, and not again by divideLarge.
+func (e *Table) divideAt(p Place, snapshots uint64) Place {
+	low := p.leaf.part(0, p.i, snapshots)
+	high := p.leaf.splice(0, p.i, nil, snapshots)
+	e.setLeaf(p.k, high, -p.i, snapshots)
+	e.insertLeaf(p.k, low, snapshots)
+	return Place{leaf: low, k: p.k, i: p.i}
 }
 
 // divideLarge divides leaf k until its parts have the usual size, or one entry.
