@@ -219,7 +219,7 @@ func TestInterrupted(t *testing.T) {
 		return nil
 	}
 	err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{}, io.Discard)
-	if status(err) != cli.ExitUnknown || !strings.Contains(err.Error(), "the session is lost\n56 of 107 entries are imported") {
+	if status(err) != cli.ExitUnknown || !strings.Contains(err.Error(), "the session is lost\n36 of 107 entries are imported") {
 		t.Errorf("%v", err)
 	}
 	to.before = func(n int) error {
@@ -234,6 +234,33 @@ func TestInterrupted(t *testing.T) {
 	}
 	if err := Import(t.Context(), to, strings.NewReader(file), ImportOptions{Replace: true}, io.Discard); err != nil || to.export("main") != want {
 		t.Errorf("%v", err)
+	}
+}
+
+// narrow is a session whose daemon has the lowest limit for messages.
+type narrow struct{ *cluster }
+
+func (c narrow) AskAll(ctx context.Context, requests iter.Seq[datajson.Request], done func(*datajson.Request, *datajson.Answer) error) error {
+	return c.cluster.AskAll(ctx, requests, func(q *datajson.Request, a *datajson.Answer) error {
+		if n := len(q.Encode()); n > 128<<10 {
+			c.t.Errorf("a request with %d changes has %d bytes", len(q.Then), n)
+		}
+		return done(q, a)
+	})
+}
+
+// A batch fits into a message at each daemon, although JSON makes values and some keys longer.
+func TestBatchesFitIntoMessages(t *testing.T) {
+	from, to := newCluster(t), newCluster(t)
+	for i := range 400 {
+		from.put(fmt.Sprint("escaped/", strings.Repeat("<", 400), i), "1")
+	}
+	for i := range 8 {
+		from.put(fmt.Sprint("large/", i), strings.Repeat("x", 10_000*(i+1)))
+	}
+	err := Import(t.Context(), narrow{to}, strings.NewReader(from.file("main")), ImportOptions{}, io.Discard)
+	if err != nil || to.export("main") != from.export("main") || to.changes > 40 {
+		t.Errorf("%d changes, %v", to.changes, err)
 	}
 }
 
