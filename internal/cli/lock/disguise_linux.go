@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -19,7 +20,9 @@ import (
 // becomes its executable, which only loads this program:
 //
 //   - A program with shared libraries names a loader, which takes the program as an argument.
-//   - Any other program can be the loader of a stub in memory, which has no code.
+//   - A static program in pure Go, with 64 bits, can be the loader of a stub in memory, which has no code.
+//
+// Any other program runs from a copy in memory.
 
 // ownFiles is the directory of the descriptors of a process.
 const ownFiles = "/proc/self/fd/"
@@ -30,7 +33,11 @@ func disguise(c *exec.Cmd) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	loader, err := loaderOf(own)
+	var loader string
+	headers, err := elf.NewFile(own)
+	if err == nil {
+		loader, err = loaderOf(headers)
+	}
 	if err == nil && loader != "" {
 		c.Path, c.Args = loader, []string{c.Args[0], fmt.Sprint(ownFiles, own.Fd()), c.Args[0]}
 		_, err = unix.FcntlInt(own.Fd(), unix.F_SETFD, 0) // the loader opens it
@@ -40,11 +47,16 @@ func disguise(c *exec.Cmd) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	stub, err := stubFor(own)
-	if err == nil {
-		c.Path = fmt.Sprint(ownFiles, stub.Fd())
+	other, err := newExecutable()
+	if err != nil {
+		return nil, err
 	}
-	return stub, err
+	c.Path = fmt.Sprint(ownFiles, other.Fd())
+	if canLoadStub(headers) {
+		return other, writeStub(other, own)
+	}
+	_, err = io.Copy(other, own)
+	return other, err
 }
 
 // undisguise returns the arguments of a helper without the one for its loader, whose descriptor it closes.
@@ -61,12 +73,8 @@ func undisguise(args []string) []string {
 }
 
 // loaderOf returns the path of the loader that a program names, or nothing.
-func loaderOf(program io.ReaderAt) (string, error) {
-	f, err := elf.NewFile(program)
-	if err != nil {
-		return "", err
-	}
-	for _, p := range f.Progs {
+func loaderOf(program *elf.File) (string, error) {
+	for _, p := range program.Progs {
 		if p.Type == elf.PT_INTERP {
 			path, err := io.ReadAll(p.Open())
 			return strings.TrimRight(string(path), "\x00"), err
@@ -75,8 +83,15 @@ func loaderOf(program io.ReaderAt) (string, error) {
 	return "", nil
 }
 
-// stubFor returns a file in memory that names this program as its loader.
-func stubFor(program io.Reader) (*os.File, error) {
+// canLoadStub reports whether a static program works as the loader of the stub. A C library would look for its
+// thread-local variables in the headers of the stub, and crash.
+func canLoadStub(program *elf.File) bool {
+	hasC := slices.ContainsFunc(program.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_TLS })
+	return program.Class == elf.ELFCLASS64 && !hasC
+}
+
+// writeStub writes an executable that names this program as its loader.
+func writeStub(w io.Writer, program io.Reader) error {
 	var stub struct {
 		Header       elf.Header64
 		Loader, Body elf.Prog64
@@ -84,10 +99,7 @@ func stubFor(program io.Reader) (*os.File, error) {
 	}
 	h := &stub.Header
 	if err := binary.Read(program, binary.NativeEndian, h); err != nil {
-		return nil, err
-	}
-	if elf.Class(h.Ident[elf.EI_CLASS]) != elf.ELFCLASS64 {
-		return nil, errors.ErrUnsupported
+		return err
 	}
 	size, pathSize := uint64(binary.Size(stub)), uint64(len(stub.Path))
 	h.Type, h.Entry, h.Phoff, h.Phnum = uint16(elf.ET_DYN), 0, uint64(h.Ehsize), 2
@@ -95,6 +107,11 @@ func stubFor(program io.Reader) (*os.File, error) {
 	stub.Loader = elf.Prog64{Type: uint32(elf.PT_INTERP), Off: size - pathSize, Filesz: pathSize}
 	stub.Body = elf.Prog64{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R), Filesz: size, Memsz: size}
 	copy(stub.Path[:], ownProgram)
+	return binary.Write(w, binary.NativeEndian, &stub)
+}
+
+// newExecutable returns an empty file in memory.
+func newExecutable() (*os.File, error) {
 	fd, err := unix.MemfdCreate(keeperName, unix.MFD_CLOEXEC|unix.MFD_EXEC)
 	if errors.Is(err, unix.EINVAL) { // Linux before 6.3
 		fd, err = unix.MemfdCreate(keeperName, unix.MFD_CLOEXEC)
@@ -102,6 +119,5 @@ func stubFor(program io.Reader) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := os.NewFile(uintptr(fd), keeperName)
-	return f, binary.Write(f, binary.NativeEndian, &stub)
+	return os.NewFile(uintptr(fd), keeperName), nil
 }
