@@ -244,12 +244,17 @@ func (ws *watchers) serveStream(s *watchStream, state *data.State, fx *Effects) 
 			return
 		}
 	}
+	taken := 0
 	for _, c := range s.requests {
 		notices = ws.answer(notices, s, c.Watch, st)
 		fx.end(c, state, nil)
+		taken++
+		if c.Watch.Do == WatchProgress { // a later request could change or replace its answer
+			break
+		}
 	}
-	ws.work -= len(s.requests) / 2 // a single request does not hold back the events
-	s.requests = nil
+	ws.work -= taken / 2 // a single request does not hold back the events
+	s.requests = append([]*Call(nil), s.requests[taken:]...)
 	notices = ws.catchUp(notices, s, st)
 	if s.wantsProgress && len(s.queue) == 0 && s.spanned == nil {
 		s.wantsProgress = false

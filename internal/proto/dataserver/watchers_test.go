@@ -235,6 +235,18 @@ func TestWatchProgress(t *testing.T) {
 	progress("-1 progress 5")
 }
 
+// Requests that wait together keep their order: a later one does not change the answer to a request for progress.
+func TestWatchProgressAmongRequests(t *testing.T) {
+	s := newListener(t)
+	s.create(WatchRequest{Watch: watchOf("a", "")}, "0 created at 1")
+	s.put("a")
+	s.next() // no poll waits now
+	s.ask(WatchRequest{Do: WatchProgress})
+	s.ask(WatchRequest{Do: WatchProgress})
+	s.ask(WatchRequest{Do: WatchCreate, Start: 3, Watch: watchOf("a", "")})
+	s.expect("-1 progress 2; -1 progress 2; 1 created at 2")
+}
+
 func TestWatchNotify(t *testing.T) {
 	s := newListener(t)
 	for i, r := range []WatchRequest{
