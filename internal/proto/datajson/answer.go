@@ -191,7 +191,9 @@ func (r *Request) listMap(s *data.State, most int) Answer {
 	if IsStore(r.Space, r.Map) {
 		l.room -= len(`,"revision":9223372036854775807,"skipped":99999`)
 	}
-	l.Entries = make([]Entry, 0, min(r.Limit, s.Len(r.Space, r.Map), MaxPage))
+	if prefix == "" { // a prefix may match only a few keys
+		l.Entries = make([]Entry, 0, min(r.Limit, s.Len(r.Space, r.Map), MaxPage))
+	}
 	skipped := 0
 	s.Scan(r.Space, r.Map, from, func(key, v []byte, version uint64) bool {
 		if len(key) < len(prefix) || string(key[:len(prefix)]) != prefix {
