@@ -317,10 +317,10 @@ func Mistake(err error) Answer {
 	return a
 }
 
-// Size returns the bytes that the answer has in memory, roughly.
+// Size returns the bytes that the answer has in memory without its encoding, roughly.
 func (a *Answer) Size() int {
 	const entryBytes = 200
-	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines) + len(a.Auth) + len(a.encoded)
+	n := entryBytes + len(a.Text) + len(a.Value) + len(a.Bytes) + len(a.Lines) + len(a.Auth)
 	for i := range a.Entries {
 		e := &a.Entries[i]
 		n += entryBytes + len(e.Key) + len(e.KeyBytes) + len(e.Value) + len(e.Bytes)
