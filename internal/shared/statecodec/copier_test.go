@@ -57,9 +57,10 @@ type copiedParts struct {
 	Object    map[string]any
 	Any       any
 	Error     error
-	Dash      []int    `json:"-,"`
-	Skipped   *big.Int `json:"-"`
-	Function  func()
+	//lint:ignore SA5008 programs have such tags
+	Dash     []int    `json:"-,"` //nolint:staticcheck // likewise
+	Skipped  *big.Int `json:"-"`
+	Function func()
 
 	lock  sync.Mutex
 	cache *big.Int
