@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
 	"evensong/internal/server/setup"
@@ -57,6 +58,7 @@ type pod struct {
 	name, dir string
 	host      *rig.Host
 	daemon    *setup.Daemon
+	former    evs.Incarnation // of the last daemon that has stopped
 }
 
 func newSite(s *scenario.Scenario, label, domain string, transport int) *site {
@@ -191,6 +193,7 @@ func (p *pod) stop() {
 		return
 	}
 	p.Note("stop %v", p)
+	p.ask(func(m *node.Machine) { p.former = m.Status(0).Me.Inc })
 	if p.Rand.IntN(2) == 0 {
 		p.daemon.Leave()
 		<-p.daemon.Done()
