@@ -213,6 +213,17 @@ func TestRostersDoNotDelayARing(t *testing.T) {
 	}
 }
 
+// Rosters use up the credit of a newcomer that is no peer. Its introduction still does not wait for the next probe.
+func TestRostersDoNotDelayAnIntroduction(t *testing.T) {
+	for seed := range uint64(20) {
+		s := newSite(t, seed, []setting{{voters: "01"}, {peers: "0", voters: "01"}})
+		s.run(0)
+		s.Pass(time.Second + time.Duration(seed)*10*time.Millisecond)
+		s.start(1)
+		s.within(120*time.Millisecond, "ring", func() bool { return s.together(0, 1) })
+	}
+}
+
 func TestDaemonsWithoutVotersLinkNoClusters(t *testing.T) {
 	shop := setting{peers: "01", voters: "01"}
 	mail := setting{peers: "23", voters: "23"}
