@@ -213,7 +213,8 @@ func TestRostersDoNotDelayARing(t *testing.T) {
 	}
 }
 
-// Rosters use up the credit of a newcomer that is no peer. Its introduction still does not wait for the next probe.
+// Rosters use up the credit of a newcomer that is not a configured peer. The member still introduces itself before its
+// next periodic probe.
 func TestRostersDoNotDelayAnIntroduction(t *testing.T) {
 	for seed := range uint64(20) {
 		s := newSite(t, seed, []setting{{voters: "01"}, {peers: "0", voters: "01"}})

@@ -28,7 +28,7 @@ const meetTime = 3 * time.Second
 // neighbors are two installations that swap addresses under stale DNS. The rules are:
 //
 //	MERGE    a member with data keeps that of its installation, and shares no ring with other data
-//	EXCLUDE  a quorum that runs undisturbed stays in one ring, and no member with data loses its name to another
+//	EXCLUDE  a quorum that runs undisturbed stays in one ring, and no member with data loses its name to another pod
 //	EMPTY    an empty member whose join address is right takes the data of its installation
 //	MEET     a quorum whose names resolve commits within meetTime, and the other members follow within that time
 //	SECOND   no data begins when all first voters lose their volumes beside later members
@@ -57,7 +57,7 @@ func (n *neighbors) watch(d time.Duration, calm []*pod) {
 					rings[p] = *c
 				}
 				_, isNameless := m.Order().Membership().Nameless()
-				// After a crash, a daemon at a new address may wait until its own former run counts as silent.
+				// After a crash, a daemon at a new address may wait until its previous incarnation times out.
 				isNameless = isNameless && m.Order().Membership().NameHolder() != p.former
 				runs[m.Status(0).Me.Inc], holds[p] = p, n.families[uint64(m.Replica().Family())]
 				if family := m.Replica().Family(); family != 0 && p != n.stray && holds[p] != p.site {

@@ -58,7 +58,7 @@ type pod struct {
 	name, dir string
 	host      *rig.Host
 	daemon    *setup.Daemon
-	former    evs.Incarnation // of the last daemon that has stopped
+	former    evs.Incarnation // the pod's incarnation before its last stop
 }
 
 func newSite(s *scenario.Scenario, label, domain string, transport int) *site {
