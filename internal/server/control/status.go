@@ -7,16 +7,13 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"runtime"
 	"runtime/metrics"
 	"slices"
-	"strings"
 	"time"
 
-	"evensong/internal/admin"
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/access"
@@ -31,7 +28,6 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/path"
-	"evensong/internal/proto/ring"
 	"evensong/internal/server/config"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/goruntime"
@@ -41,8 +37,6 @@ import (
 
 // slowShown is the number of slow sessions in a status.
 const slowShown = 10
-
-var _ admin.Daemon = (*Control)(nil)
 
 // state is the loop's answer for a status.
 type state struct {
@@ -513,222 +507,4 @@ func notReady(st *node.Status, drain *api.DrainState) string {
 		return "starting: groups wait until the daemon has reached its peers"
 	}
 	return ""
-}
-
-// Members implements admin.Daemon.
-func (c *Control) Members(ctx context.Context) (api.Members, error) {
-	st, err := c.read(ctx)
-	if err != nil {
-		return api.Members{}, err
-	}
-	var s api.Status
-	c.configuration(&st, &s)
-	var departed []api.Member
-	for _, d := range st.Departed {
-		departed = append(departed, api.Member{Name: d.Name, Address: d.Addr.String()})
-	}
-	return api.Members{
-		Ring: s.Ring, Leader: s.Leader, Primary: s.Primary, PrimaryReason: s.PrimaryReason,
-		Members: s.Members, Missing: s.Missing, Others: s.Others, Departed: departed, TooOld: s.TooOld,
-		NonVoters: st.data.NonVoters(slices.Concat(s.Members, s.Missing)),
-	}, nil
-}
-
-// Groups implements admin.Daemon.
-func (c *Control) Groups(ctx context.Context, after string, limit int) (api.GroupPage, error) {
-	p := api.GroupPage{Groups: []api.GroupSummary{}}
-	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
-		g := m.Groups()
-		p.Total = g.Count()
-		for name := range g.GroupsAfter(after) {
-			if k := len(p.Groups); k == limit {
-				p.Next = p.Groups[k-1].Name
-				break
-			}
-			s := api.GroupSummary{Name: name}
-			s.Members, s.Here = g.Size(name)
-			p.Groups = append(p.Groups, s)
-		}
-	})
-	return p, err
-}
-
-// Group implements admin.Daemon.
-func (c *Control) Group(ctx context.Context, name string) (api.Group, error) {
-	g := api.Group{Name: name, Names: []string{}}
-	var found bool
-	err := c.host.Read(ctx, func(m *node.Machine, _ time.Duration) {
-		t := m.Groups()
-		id, ok := t.ViewID(name)
-		if !ok {
-			return
-		}
-		found = true
-		g.View = fmt.Sprintf("%08x.%08x.%d", id[0], id[1], id[2])
-		g.Size, g.Here = t.Size(name)
-		for i, x := range t.Members(name) {
-			if i == api.MaxGroupMembers {
-				break
-			}
-			g.Names = append(g.Names, x.Private)
-		}
-	})
-	if err == nil && !found {
-		err = &api.Error{Code: api.CodeNotFound, Text: fmt.Sprintf("there is no group %.64q", name), Next: "\"evensong groups\" lists all groups"}
-	}
-	return g, err
-}
-
-// sessionOf is a client as the admin plane shows it.
-func sessionOf(m *node.Machine, s *node.SessionStatus, now time.Duration) api.Session {
-	out := api.Session{
-		ID: s.ID, Name: s.Name, State: s.State.String(), Dialect: s.Protocol, Age: api.Duration(now - s.Since),
-		QueuedBytes: s.QueuedBytes, Queued: s.QueuedMessages, HighBytes: s.HighBytes, Slow: s.OverSince != 0, Dropped: s.Dropped,
-		BytesWritten: s.WrittenBytes, WaitingBytes: s.InputBytes, Waits: s.InputStalled, Groups: []string{},
-	}
-	out.TLS, out.Certificate = s.TLS, s.Cert
-	if s.Peer.IsValid() {
-		out.Peer = s.Peer.String()
-	}
-	if s.StalledSince != 0 {
-		out.Stalled = api.Duration(now - s.StalledSince)
-	}
-	var names []string
-	names, out.InGroups = m.Groups().GroupsOf(s.ID, groupsShown)
-	out.Groups = append(out.Groups, names...)
-	return out
-}
-
-// groupsShown bounds the groups that are listed for one session.
-const groupsShown = 20
-
-// Sessions implements admin.Daemon. The clients of etcd's port have the highest IDs.
-func (c *Control) Sessions(ctx context.Context, after uint64, limit int) (api.SessionPage, error) {
-	p := api.SessionPage{Sessions: []api.Session{}}
-	err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-		p.Total = m.Stats().Sessions
-		page := m.SessionPage(after, limit+1)
-		for i := range page {
-			p.Sessions = append(p.Sessions, sessionOf(m, &page[i], now))
-		}
-	})
-	others, total := c.host.EtcdClients().Page(after, limit+1-len(p.Sessions))
-	p.Total += total
-	p.Sessions = append(p.Sessions, others...)
-	if len(p.Sessions) > limit {
-		p.Sessions = p.Sessions[:limit]
-		p.Next = p.Sessions[limit-1].ID
-	}
-	return p, err
-}
-
-// CloseSession implements admin.Daemon.
-func (c *Control) CloseSession(ctx context.Context, id uint64) error {
-	found := c.host.EtcdClients().Close(id)
-	if found {
-		return nil
-	}
-	err := c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) { found = m.CloseSession(now, id, fx) })
-	if err == nil && !found {
-		err = &api.Error{Code: api.CodeNotFound, Text: fmt.Sprintf("there is no session %d", id), Next: "\"evensong monitor sessions\" lists all sessions"}
-	}
-	return err
-}
-
-// Partition implements admin.Daemon.
-func (c *Control) Partition(ctx context.Context, p api.Partition) error {
-	number, components := c.partitions.Add(1), map[string]int{}
-	for name, component := range p.Components {
-		short, _, err := c.findDaemon(ctx, name)
-		if err != nil {
-			return err
-		}
-		components[short] = component
-	}
-	begin := func(ctx context.Context) error {
-		return c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
-			if c.partitions.Load() == number {
-				m.Partition(now, now+time.Duration(p.Lease), components, fx)
-			}
-		})
-	}
-	if p.Delay <= 0 {
-		return begin(ctx)
-	}
-	time.AfterFunc(time.Duration(p.Delay), func() { _ = begin(context.Background()) }) // fails if the host has ended
-	return nil
-}
-
-// Heal implements admin.Daemon.
-func (c *Control) Heal(ctx context.Context) (ended bool, err error) {
-	c.partitions.Add(1)
-	err = c.host.Change(ctx, func(m *node.Machine, now time.Duration, fx *host.Effects) {
-		ended = m.Status(now).Partition != nil
-		m.Heal(now, fx)
-	})
-	if err != nil { // the loop may still set ended
-		return false, err
-	}
-	return ended, nil
-}
-
-// Set implements admin.Daemon. The log level changes only if the windows could be.
-func (c *Control) Set(ctx context.Context, s api.Settings) (api.Settings, error) {
-	level := c.cfg.Load().Level
-	var to slog.Level
-	if s.LogLevel != "" {
-		if level == nil {
-			return s, &api.Error{Code: api.CodeRefused, Text: "the log level of this daemon cannot be changed while it runs"}
-		}
-		var err error
-		if to, err = parseLevel(s.LogLevel); err != nil {
-			return s, err
-		}
-	}
-	if s.Windows() {
-		var refused error
-		err := c.host.Read(ctx, func(m *node.Machine, now time.Duration) {
-			refused = m.SetWindows(now, window(s.Window), window(s.PersonalWindow), window(s.AcceleratedWindow))
-		})
-		switch {
-		case err != nil:
-			return s, err
-		case refused != nil:
-			return s, api.Invalid(fmt.Sprintf("choose values with accelerated-window <= personal-window <= window <= %d", ring.MaxSpan/2), "%v", refused)
-		}
-	}
-	if s.LogLevel != "" {
-		level.Set(to)
-	}
-	st, err := c.Status(ctx)
-	w := st.Windows // in force now, though the ring uses them from its next visit of the token on
-	return api.Settings{Window: &w.Global, PersonalWindow: &w.Personal, AcceleratedWindow: &w.Accelerated, LogLevel: st.LogLevel}, err
-}
-
-// window returns the machine's value for a window that can stay as it is. Zero and less are no windows.
-func window(n *int) int {
-	if n == nil {
-		return 0
-	}
-	return *n
-}
-
-func parseLevel(name string) (l slog.Level, err error) {
-	if !slices.Contains([]string{"debug", "info", "warn", "error"}, name) {
-		return 0, api.Invalid("use debug, info, warn or error", "unknown log level %.20q", name)
-	}
-	return l, l.UnmarshalText([]byte(name))
-}
-
-func levelName(l slog.Level) string { return strings.ToLower(l.String()) }
-
-// Reload implements admin.Daemon.
-func (c *Control) Reload(ctx context.Context) (api.Reloaded, error) {
-	return c.cfg.Load().Reload(ctx)
-}
-
-// Terminate implements admin.Daemon.
-func (c *Control) Terminate(context.Context) error {
-	c.host.Terminate()
-	return nil
 }
