@@ -308,6 +308,34 @@ func TestRollCallSparesBusyDaemon(t *testing.T) {
 	}
 }
 
+// The gaps of a busy daemon look like a round trip of 10 ms. They must not lengthen both the steps and their number,
+// and another member that hangs still gets whole steps, in which the busy one can answer.
+func TestRollCallBesideBusyDaemon(t *testing.T) {
+	for _, row := range []struct {
+		victim       int
+		stall, pause time.Duration
+		isExcluded   bool
+	}{{1, 30 * ms, 70 * ms, false}, {1, 500 * ms, 80 * ms, true}, {2, 500 * ms, 200 * ms, true}} {
+		onStage(t, Config{}, 3, func(s *stage) {
+			m := s.numbers(s.daemons[0])
+			busy := s.daemons[1]
+			s.SetDelay(busy.Name, s.daemons[0].Name, 10*ms)
+			s.SetDelay(busy.Name, s.daemons[2].Name, 10*ms)
+			s.update(m, 100*ms, 30*time.Second)
+			s.locked(func() {
+				busy.node.HandleBusy(busy.clock(), &busy.fx)
+				busy.perform()
+			})
+			s.update(m, 5*ms, 200*ms)
+			s.stall(s.daemons[row.victim], 5*ms, row.stall)
+			pause := s.update(m, ms, 400*ms).longest()
+			if n := s.verdicts(); (n > 0) != row.isExcluded || pause > row.pause {
+				t.Errorf("%+v: LIVE-14: %d verdicts, and a pause of %v", row, n, pause)
+			}
+		})
+	}
+}
+
 // TestRollCallUnderLoss: a little loss does not lengthen the usual pause.
 func TestRollCallUnderLoss(t *testing.T) {
 	testlong.Test(t, "a long simulation")

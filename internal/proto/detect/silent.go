@@ -34,7 +34,7 @@ const (
 )
 
 // shortDelayParts divides the token timeout into the longest delay with which a daemon says packet.Busy: 31 ms by
-// default, or half of the silence that a roll call then tolerates.
+// default. A roll call then tolerates a silence of 55 ms.
 const shortDelayParts = 8
 
 // Audience says which programs at this daemon would notice a short exclusion.
