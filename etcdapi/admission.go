@@ -76,7 +76,7 @@ func (s *server) enterGate(ctx context.Context, c *gatedCall) error {
 func (g *updateGate) add(now time.Time, c *gatedCall) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.gate.Add(c)
+	g.gate.Add(now, c)
 	if !g.isCutOff || g.gate.Len() == 1 {
 		g.admit(now)
 	}

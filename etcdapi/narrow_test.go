@@ -35,6 +35,7 @@ func TestNarrowLinks(t *testing.T) {
 	usual := map[narrowRow]bool{
 		{"etcd", 450, 0, "late"}:              true,
 		{"go", 450, 5 * time.Second, "early"}: true,
+		{"go", 450, 5 * time.Second, "late"}:  true,
 		{"go", 450, 0, "late"}:                true,
 	}
 	for _, api := range []string{"go", "etcd"} {
@@ -58,7 +59,7 @@ func (row narrowRow) check(t *testing.T) {
 	s.run("abc")
 	put := s.putter(row.api)
 	s.setLinks(10_000_000)
-	few := row.crowd(t, put, 10, 3*time.Second, 4*time.Second)
+	few := mean(row.crowd(t, put, 10, 3*time.Second, 4*time.Second))
 	time.Sleep(3 * time.Second)
 
 	warm, length := cmp.Or(row.deadline, 5*time.Second), 20*time.Second
@@ -68,7 +69,7 @@ func (row narrowRow) check(t *testing.T) {
 	if row.deadline == 0 { // duplicates would come only after the first call of each caller
 		length = max(length, time.Duration(row.callers)*50*time.Millisecond)
 	}
-	measured := make(chan float64, 1)
+	measured := make(chan []int64, 1)
 	go func() { measured <- row.crowd(t, put, row.callers, warm, length) }()
 	if at, ok := map[string]time.Duration{"early": 50 * time.Millisecond, "late": warm + 2*time.Second}[row.fault]; ok {
 		time.Sleep(at)
@@ -76,9 +77,11 @@ func (row narrowRow) check(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		s.start("c")
 	}
-	many := <-measured
-	t.Logf("ten callers complete %.1f writes a second, and the crowd %.1f: %.2f", few, many, many/few)
-	if few < 30 || many < 0.8*few {
+	each := <-measured
+	many, atFirst := mean(each), mean(each[:min(len(each), 25)]) // a long run must not hide a dip after the fault
+	t.Logf("ten callers complete %.1f writes a second, and the crowd %.1f: %.2f, and %.2f in the first 25 s",
+		few, many, many/few, atFirst/few)
+	if few < 30 || min(many, atFirst) < 0.8*few {
 		t.Error("GOODPUT: the throughput is too low")
 	}
 	s.setLinks(8_000_000_000)
@@ -113,10 +116,10 @@ func (s *trio) putter(api string) func(ctx context.Context, key string) error {
 	}
 }
 
-// crowd returns the writes a second that succeed after a warm-up.
+// crowd returns the writes that succeed in each second after a warm-up.
 func (row narrowRow) crowd(t *testing.T, put func(context.Context, string) error, callers int,
 	warm, length time.Duration,
-) float64 {
+) []int64 {
 	running, stop := context.WithCancel(t.Context())
 	var succeeded atomic.Int64
 	var all sync.WaitGroup
@@ -139,15 +142,21 @@ func (row narrowRow) crowd(t *testing.T, put func(context.Context, string) error
 	}
 	time.Sleep(warm)
 	succeeded.Store(0)
-	var sum int64
 	each := make([]int64, length/time.Second)
 	for i := range each {
 		time.Sleep(time.Second)
 		each[i] = succeeded.Swap(0)
-		sum += each[i]
 	}
 	stop()
 	all.Wait()
 	t.Logf("writes of %d callers in each second: %v", callers, each)
+	return each
+}
+
+func mean(each []int64) float64 {
+	var sum int64
+	for _, n := range each {
+		sum += n
+	}
 	return float64(sum) / float64(len(each))
 }

@@ -42,7 +42,7 @@ func (s *Space) nextToSend() *operation {
 			return op
 		}
 		op.gated.Owner, op.gated.Bytes = op, op.size()
-		s.gate.Add(&op.gated)
+		s.gate.Add(time.Now(), &op.gated)
 	}
 	return nil
 }

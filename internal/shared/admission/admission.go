@@ -14,6 +14,13 @@ import (
 const (
 	// usedShare is the part of a call's time that its predicted latency may take.
 	usedShare = 0.8
+	// shortShare is the part of a call's time that a queue in the ring may take. The calls in flight then still get
+	// their answers if the throughput falls to a sixth, as during the catch-up of a daemon.
+	shortShare = 0.125
+	// The queue may always take fullTrips times the latency without it, which keeps the ring busy.
+	fullTrips = 4
+	// The queue may always take shortQueue, so that the usual changes of the latency hold no call back.
+	shortQueue = 400 * time.Millisecond
 	// A call may spend round trips on a growing window if each takes at most this part of its time.
 	nearShare = 16
 	// baseTime is how long the shortest latency counts as that of the path.
@@ -33,11 +40,12 @@ type Call[T any] struct {
 	Deadline time.Time     // of the caller; zero: none
 	Timeout  time.Duration // after which the daemon gives up a call that was sent; zero: never
 
-	queue  *queue[T] // nil: the call does not wait
-	rank   int64     // the lowest comes first in the queue
-	place  int
-	sentAt time.Time
-	ahead  int // the bytes in flight when it was sent, including its own; zero: it is not in flight
+	queue   *queue[T] // nil: the call does not wait
+	rank    int64     // the lowest comes first in the queue
+	place   int
+	addedAt time.Time
+	sentAt  time.Time
+	ahead   int // the bytes in flight when it was sent, including its own; zero: it is not in flight
 }
 
 func (c *Call[T]) counted() int { return min(max(c.Bytes, 1), maxCounted) }
@@ -65,6 +73,10 @@ type Gate[T any] struct {
 	passed queue[T] // calls that had too little time, with the latest deadline first
 	added  int64
 	bytes  int // in flight
+	demand int // the bytes that wait or are in flight
+
+	floor     time.Duration // the latency that fewer bytes in flight would not shorten; unlike base, it follows other load
+	reference sample        // an earlier answer, to compare with one that has half as many bytes ahead
 
 	base      time.Duration // the latency without a queue
 	baseAt    time.Time
@@ -86,8 +98,10 @@ type sample struct {
 }
 
 // Add queues a call. Call Next afterwards.
-func (g *Gate[T]) Add(c *Call[T]) {
+func (g *Gate[T]) Add(now time.Time, c *Call[T]) {
+	c.addedAt = now
 	g.added++
+	g.demand += c.counted()
 	g.fresh.add(c, g.added)
 }
 
@@ -106,7 +120,7 @@ func (g *Gate[T]) Waiting() (owners []T) {
 // returns one of these if it fits again, or if isLast says that the caller has no further calls to add. A call for
 // which only the timeout is too short keeps its place, because that timer has not begun.
 func (g *Gate[T]) Next(now time.Time, isLast bool) *Call[T] {
-	for len(g.fresh) > 0 && !g.fits(now, g.fresh[0], g.fresh[0].untilDeadline(now)) {
+	for len(g.fresh) > 0 && g.isLate(now, g.fresh[0]) {
 		c := heap.Pop(&g.fresh).(*Call[T])
 		g.passed.add(c, -c.Deadline.UnixMicro())
 	}
@@ -148,16 +162,37 @@ func (g *Gate[T]) isBounded(now time.Time, c *Call[T]) bool {
 	return g.bytes > 0 && (s.hasQueue || s.took < c.timeFrom(now)/nearShare)
 }
 
-// hasTime reports whether a call would probably get its answer before a timer ends it.
-func (g *Gate[T]) hasTime(now time.Time, c *Call[T]) bool { return g.fits(now, c, c.timeFrom(now)) }
+// hasTime reports whether a call would probably get its answer before a timer ends it, and behind a short queue.
+// Without overload, a long queue only stops growing, because another load may cause its latency.
+func (g *Gate[T]) hasTime(now time.Time, c *Call[T]) bool {
+	needsReserve := g.bytes+c.counted() > g.last.ahead || g.isOverloaded(c.timeFrom(c.addedAt))
+	return g.fits(now, c, c.timeFrom(now), needsReserve)
+}
 
-// fits reports whether a call would probably get its answer within a time.
-func (g *Gate[T]) fits(now time.Time, c *Call[T], within time.Duration) bool {
+// isLate reports whether the deadline of a call is too near. Without overload, a call needs no reserve, because passing
+// it over could fail it needlessly.
+func (g *Gate[T]) isLate(now time.Time, c *Call[T]) bool {
+	return !g.fits(now, c, c.untilDeadline(now), g.isOverloaded(c.untilDeadline(c.addedAt)))
+}
+
+// isOverloaded reports whether the ring needs more than a time for all calls that wait or are in flight.
+func (g *Gate[T]) isOverloaded(within time.Duration) bool {
+	return g.last.ahead > 0 && g.predict(g.demand) > float64(within)
+}
+
+// fits reports whether a call would probably get its answer within a time. needsReserve demands a short queue.
+func (g *Gate[T]) fits(now time.Time, c *Call[T], within time.Duration, needsReserve bool) bool {
 	if g.last.ahead == 0 || !g.isBounded(now, c) {
 		return true
 	}
-	predicted := float64(g.last.took) * float64(g.bytes+c.counted()) / float64(g.last.ahead)
-	return predicted <= usedShare*float64(within)
+	predicted := g.predict(g.bytes + c.counted())
+	isShort := predicted <= max(shortShare*float64(within), float64(max(shortQueue, fullTrips*g.floor)))
+	return (isShort || !needsReserve) && predicted <= usedShare*float64(within)
+}
+
+// predict returns the latency of the last one of these bytes in flight.
+func (g *Gate[T]) predict(bytes int) float64 {
+	return float64(g.last.took) * float64(bytes) / float64(g.last.ahead)
 }
 
 // Answer ends a call in flight, and measures its latency. Call Next afterwards.
@@ -185,7 +220,22 @@ func (g *Gate[T]) Answer(now time.Time, c *Call[T]) {
 	// One long answer can come from a pause. It shows a queue if answers kept coming, or if the next one is long too.
 	hasLasted := !g.longSince.IsZero() && !c.sentAt.Before(g.longSince)
 	g.last = sample{took, c.ahead, isBusy || hasLasted || took-max(g.gap, g.base) > allowed}
+	g.measureFloor(c.ahead == c.counted())
 	g.Drop(c)
+}
+
+// measureFloor learns from the last answer which latency the gate's own queue does not cause. Otherwise a slow disk or
+// another load would make the gate shorten that queue again and again.
+func (g *Gate[T]) measureFloor(wasAlone bool) {
+	s, earlier := g.last, g.reference
+	isHalved := s.ahead <= earlier.ahead/2
+	isUnchanged := s.took >= earlier.took*3/4 && s.took <= earlier.took
+	if wasAlone || s.took < g.floor || (isHalved && isUnchanged) {
+		g.floor = s.took
+	}
+	if isHalved || s.ahead > earlier.ahead || s.took > earlier.took {
+		g.reference = s
+	}
 }
 
 // TimeOut ends a call in flight that the daemon has given up. Its latency is unknown, and the ring may still carry it.
@@ -197,7 +247,7 @@ func (g *Gate[T]) TimeOut(c *Call[T]) {
 
 // Prime gives the gate the latency of another update, so that it can judge the first calls.
 func (g *Gate[T]) Prime(now time.Time, took time.Duration) {
-	g.base, g.baseAt = took, now
+	g.base, g.baseAt, g.floor = took, now, took
 	g.last = sample{took: took, ahead: startBytes / 2}
 }
 
@@ -211,10 +261,13 @@ func (g *Gate[T]) Reset() {
 
 // Drop forgets a call that waits or is in flight, and reports whether it was waiting. Call Next afterwards.
 func (g *Gate[T]) Drop(c *Call[T]) (wasWaiting bool) {
+	wasWaiting = c.queue != nil
+	if wasWaiting || c.ahead != 0 {
+		g.demand -= c.counted()
+	}
 	if c.ahead != 0 {
 		g.bytes, c.ahead = g.bytes-c.counted(), 0
 	}
-	wasWaiting = c.queue != nil
 	if wasWaiting {
 		heap.Remove(c.queue, c.place)
 	}

@@ -17,8 +17,8 @@ func TestMutantsMatch(t *testing.T) { testmutant.Match(t) }
 func TestMutants(t *testing.T) { testmutant.Run(t, "TestOverloadKeepsTheThroughput") }
 
 const (
-	ms      = time.Millisecond
-	runTime = 10 * time.Second
+	ms        = time.Millisecond
+	usualTime = 10 * time.Second
 )
 
 // A model has callers that call again at once, behind one queue.
@@ -30,8 +30,10 @@ type model struct {
 	pause             time.Duration // of the queue, in the middle of the run
 	other             time.Duration // that another load adds from the third second on
 	timeout           time.Duration
+	length            time.Duration // of the run; zero: usualTime
 	patience          time.Duration // after which the daemon gives up a call, which stays in the queue; zero: never
 	isFastAtFirst     bool          // the queue serves three times as fast in the first second
+	slowdown          int           // divides the throughput in the fourth and fifth tenth of the run; zero: no change
 	bytes             int
 	isOpen            bool // there is no gate
 }
@@ -43,8 +45,11 @@ type modelCall struct {
 	hasEnded bool
 }
 
+func (m model) runTime() time.Duration { return cmp.Or(m.length, usualTime) }
+
 // play returns how many calls succeed and fail.
 func (m model) play() (succeeded, failed int) {
+	runTime := m.runTime()
 	rnd, epoch := rand.New(rand.NewPCG(1, 1)), time.Unix(1, 0)
 	gates := make([]Gate[*modelCall], m.programs)
 	var now, freeAt, lastAt time.Duration
@@ -53,6 +58,9 @@ func (m model) play() (succeeded, failed int) {
 		freeAt = max(freeAt, now) + m.service
 		if m.isFastAtFirst && freeAt < time.Second {
 			freeAt -= m.service * 2 / 3
+		}
+		if m.slowdown > 0 && freeAt >= runTime*3/10 && freeAt < runTime/2 {
+			freeAt += m.service * time.Duration(m.slowdown-1)
 		}
 		if freeAt >= runTime/2 && freeAt < runTime/2+m.pause {
 			freeAt = runTime/2 + m.pause
@@ -80,7 +88,7 @@ func (m model) play() (succeeded, failed int) {
 			send(c)
 			return
 		}
-		gates[program].Add(&c.Call)
+		gates[program].Add(epoch.Add(now), &c.Call)
 		advance(&gates[program])
 	}
 	for i := range gates {
@@ -132,6 +140,8 @@ func TestOverloadKeepsTheThroughput(t *testing.T) {
 		"150 ms":        {programs: 3, service: 3 * ms, path: 220 * ms},
 		"large updates": {programs: 1, service: 200 * ms, path: 2 * ms, bytes: 1 << 20},
 		"with a pause":  {programs: 3, service: 3 * ms, path: 2 * ms, pause: time.Second},
+		"slower disk":   {programs: 1, service: 2 * ms, path: 2 * ms, batch: 250 * ms},
+		"another load":  {programs: 1, service: 2 * ms, path: 2 * ms, other: 300 * ms},
 		"long deadline": {programs: 1, service: 3 * ms, path: 2 * ms, timeout: time.Minute, patience: time.Second},
 		"slowdown": {
 			programs: 1, service: 3 * ms, path: 2 * ms, timeout: time.Minute, patience: time.Second, isFastAtFirst: true,
@@ -139,10 +149,35 @@ func TestOverloadKeepsTheThroughput(t *testing.T) {
 	} {
 		m.callers, m.timeout = 900, cmp.Or(m.timeout, time.Second)
 		got, failed := m.play()
-		share := float64(got) / float64((runTime-m.pause)/m.service)
+		share := float64(got) / float64((m.runTime()-m.pause)/m.service)
 		t.Logf("%s: %.2f of the capacity; %d calls fail", name, share, failed)
 		if share < 0.6 {
 			t.Errorf("GOODPUT: %s: calls succeed at %.2f of the capacity", name, share)
+		}
+	}
+}
+
+// The calls in flight still get their answers when the throughput falls, and another load does not shrink the window.
+func TestGateFollowsTheThroughput(t *testing.T) {
+	for name, m := range map[string]model{
+		"catch-up":             {callers: 900, timeout: 5 * time.Second, slowdown: 6},
+		"catch-up at a port":   {callers: 900, timeout: time.Hour, patience: 5 * time.Second, slowdown: 6},
+		"nearly too busy":      {callers: 250, timeout: 5 * time.Second, slowdown: 4},
+		"overload by catch-up": {callers: 1200, timeout: 30 * time.Second, slowdown: 4, length: 200 * time.Second},
+		"another load":         {callers: 900, timeout: 5 * time.Second, other: 700 * ms},
+		"another heavy load":   {callers: 900, timeout: 5 * time.Second, other: 1500 * ms},
+	} {
+		m.programs, m.service, m.path, m.length = 1, 15*ms, 2*ms, cmp.Or(m.length, 100*time.Second)
+		got, _ := m.play()
+		m.isOpen, m.timeout, m.patience = true, time.Hour, 0
+		capacity, _ := m.play()
+		t.Logf("%s: %d of %d calls succeed", name, got, capacity)
+		percent := 98
+		if m.other > 0 { // the window needs some round trips to grow with the latency
+			percent = 90
+		}
+		if got < capacity*percent/100 {
+			t.Errorf("GOODPUT: %s: %d calls succeed, but the ring carries %d", name, got, capacity)
 		}
 	}
 }
@@ -159,8 +194,12 @@ func TestGateFailsNoCallWithoutOverload(t *testing.T) {
 		"distant long pause":  {callers: 300, service: ms / 100, path: 200 * ms, pause: 2500 * ms},
 		"another load":        {callers: 100, service: ms, path: 2 * ms, other: 400 * ms},
 		"another heavy load":  {callers: 100, service: ms, path: 2 * ms, other: 700 * ms},
+		"long queue":          {callers: 1500, service: 15 * ms, path: 2 * ms, timeout: 30 * time.Second, length: 2 * time.Minute},
+		"very heavy load": {
+			callers: 100, service: ms, path: 2 * ms, other: 3 * time.Second, timeout: 10 * time.Second, length: 2 * time.Minute,
+		},
 	} {
-		m.programs, m.timeout = 3, time.Second
+		m.programs, m.timeout = 3, cmp.Or(m.timeout, time.Second)
 		got, failed := m.play()
 		m.isOpen = true
 		want, inevitable := m.play()
@@ -180,7 +219,7 @@ func TestResetKeepsAWindow(t *testing.T) {
 		g.Prime(now, ms)
 		add := func(calls int) {
 			for range calls {
-				g.Add(&Call[int]{Bytes: 1 << 10, Deadline: now.Add(5 * time.Second)})
+				g.Add(now, &Call[int]{Bytes: 1 << 10, Deadline: now.Add(5 * time.Second)})
 			}
 			for g.Next(now, true) != nil {
 			}
@@ -203,7 +242,7 @@ func TestTimeoutPassesNoCallOver(t *testing.T) {
 		if i%2 == 0 {
 			c.Deadline = now.Add(time.Duration(1+i) * time.Hour)
 		}
-		g.Add(c)
+		g.Add(now, c)
 	}
 	for want := range 100 {
 		c := g.Next(now, true)
