@@ -253,3 +253,31 @@ func TestTimeoutPassesNoCallOver(t *testing.T) {
 		g.Answer(now, c)
 	}
 }
+
+// After a timeout, the ring may still carry the call, so the gate starts again with its smallest window.
+func TestTimeoutShrinksTheWindow(t *testing.T) {
+	var g Gate[int]
+	now := time.Unix(1, 0)
+	for range 1000 {
+		g.Add(now, &Call[int]{Bytes: startBytes / 4, Timeout: 5 * time.Second})
+	}
+	var flight []*Call[int]
+	admit := func() {
+		for c := g.Next(now, true); c != nil; c = g.Next(now, true) {
+			flight = append(flight, c)
+		}
+	}
+	for admit(); g.bytes < 4*startBytes; admit() {
+		now = now.Add(ms)
+		g.Answer(now, flight[0])
+		flight = flight[1:]
+	}
+	now = now.Add(5 * time.Second)
+	for _, c := range flight {
+		g.TimeOut(c)
+	}
+	admit()
+	if g.bytes != startBytes {
+		t.Errorf("GOODPUT: after the timeouts, %d bytes are in flight, want %d", g.bytes, startBytes)
+	}
+}
