@@ -20,8 +20,16 @@ type dataConn struct{ c *Conn }
 
 // Push implements [datalink.Conn].
 func (s dataConn) Push(encode func(buf []byte, stream func() uint16) []byte) {
-	s.c.out.push(func(buf []byte) []byte { return encode(buf, s.c.native.nextStream) })
+	s.c.out.push(func(buf []byte) []byte {
+		before := len(buf)
+		buf = encode(buf, s.c.native.nextStream)
+		s.c.out.noteGaps(buf[before:])
+		return buf
+	})
 }
+
+// Overtake implements [datalink.Conn].
+func (s dataConn) Overtake(encode func(buf []byte) []byte) { s.c.out.overtake(encode) }
 
 // Extend implements [datalink.Conn].
 func (s dataConn) Extend(encode func(buf []byte, sent uint64) []byte) { s.c.out.extend(encode) }

@@ -82,6 +82,9 @@ func Dial(ctx context.Context, addr string, opts ...Option) (*Conn, error) {
 		}
 		return nil, e
 	}
+	if o.data != nil {
+		limitUnsent(nc)
+	}
 	// The end of ctx becomes a deadline in the past, which ends every read and write at once.
 	stop := context.AfterFunc(ctx, func() { nc.SetDeadline(time.Unix(1, 0)) })
 	var c *Conn

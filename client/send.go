@@ -201,6 +201,10 @@ type outbox struct {
 	pausedAt time.Time
 	// held is the number of bytes at the end of buf that extend has added. The writer was not woken for them.
 	held int
+	// gaps are the places before the unwritten pieces of large updates, counted like accepted. The writer inserts the
+	// frames in urgent at the next one.
+	gaps   []uint64
+	urgent []byte
 	// finished means that the outbox accepts no more frames. The writer still writes the frames in buf.
 	finished bool
 	// err is the reason why the writer has stopped. It is set once.
@@ -294,6 +298,9 @@ func (o *outbox) accept(buf []byte) (left bool) {
 		o.written += uint64(n)
 		o.buf = buf[:copy(buf, buf[n:])] // the rest is the writer's, and so is any error
 		o.pausedAt = time.Now()
+		for len(o.gaps) > 0 && o.gaps[0] < o.written {
+			o.gaps = o.gaps[1:]
+		}
 	}
 	return len(o.buf) > 0
 }
@@ -443,19 +450,21 @@ func (c *Conn) writeLoop() {
 	defer close(c.writerDone)
 	var buf []byte
 	direct := directWriter(c.nc)
+	write := func(b []byte) (err error) {
+		if direct != nil && len(b) > 0 {
+			b = b[direct(b):]
+		}
+		if len(b) > 0 {
+			_, err = c.nc.Write(b)
+		}
+		return err
+	}
 	for {
 		var ok bool
 		if buf, ok = c.out.take(buf); !ok {
 			return
 		}
-		n := 0
-		if direct != nil {
-			n = direct(buf)
-		}
-		if n == len(buf) {
-			continue
-		}
-		if _, err := c.nc.Write(buf[n:]); err != nil {
+		if err := c.out.writeBatch(buf, write); err != nil {
 			c.out.fail(&Error{Code: ErrLost, Detail: "writing to the daemon", Err: err})
 			// Read the last frames from the daemon for a short time. The session must end even if the daemon keeps its
 			// side open.

@@ -49,6 +49,11 @@ func (p *tap) Push(encode func([]byte, func() uint16) []byte) {
 	p.Flush()
 }
 
+func (p *tap) Overtake(encode func([]byte) []byte) {
+	p.buf = encode(p.buf)
+	p.Flush()
+}
+
 func (p *tap) Flush() {
 	p.sent += uint64(len(p.buf))
 	p.last = p.s.last

@@ -94,7 +94,9 @@ func (s *Space) sendKeepalive() {
 		k.request++
 		k.asked = time.Now()
 	}
-	s.push(func(b []byte, _ func() uint16) []byte { return frame.AppendNativeKeep(b, k.request, uint64(s.client)) })
+	if s.conn != nil {
+		s.conn.Overtake(func(b []byte) []byte { return frame.AppendNativeKeep(b, k.request, uint64(s.client)) })
+	}
 }
 
 func (s *Space) handleKept(r frame.NativeKeptInfo) {

@@ -16,6 +16,9 @@ type Conn interface {
 	// its frames. stream returns the number of the next body that is sent in pieces. After the end of the session Push
 	// does nothing.
 	Push(encode func(buf []byte, stream func() uint16) []byte)
+	// Overtake is like Push for a short frame. If an earlier body in pieces is not yet written, the frame goes between
+	// two of its pieces. It still follows all frames before that body.
+	Overtake(encode func(buf []byte) []byte)
 	// Extend is like Push, but encode may also change frames that are still in the buffer. sent is the number of bytes
 	// of this connection before the buffer. The frames may stay in the buffer until the next Push or Flush.
 	Extend(encode func(buf []byte, sent uint64) []byte)
