@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,7 +14,9 @@ import (
 	"time"
 
 	"evensong/client"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/dataclient"
 	"evensong/internal/testing/testlong"
 	"evensong/replicated"
 )
@@ -48,6 +51,87 @@ func TestLargeUpdatesOnNarrowLinks(t *testing.T) {
 			}
 		})
 	}
+}
+
+// slowConn sends and receives 10 Mbit/s.
+type slowConn struct{ net.Conn }
+
+const (
+	slowByteTime = 8 * time.Second / 10e6
+	slowBurst    = 16 << 10
+)
+
+func (c slowConn) Write(b []byte) (written int, err error) {
+	for burst := range slices.Chunk(b, slowBurst) {
+		time.Sleep(time.Duration(len(burst)) * slowByteTime)
+		n, err := c.Conn.Write(burst)
+		written += n
+		if err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b[:min(len(b), slowBurst)])
+	time.Sleep(time.Duration(n) * slowByteTime)
+	return n, err
+}
+
+// openSlow opens the space "files" at daemon a, through a slowConn.
+func openSlow(c *Cluster) *replicated.Space {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := c.dial(ctx, c.named("a"), network, address)
+		if err != nil {
+			return nil, err
+		}
+		return slowConn{conn}, nil
+	}
+	return c.Open("a", "files", replicated.WithClient(client.WithDialFunc(dial)))
+}
+
+// A put and its change each take longer than a lease on the program's own link. The program keeps its lock.
+func TestKeepalivesOvertakeLargeValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := openSlow(Start(t, "a"))
+		m := openMap[string](t, s, "files")
+		held := keepLock(t, s, "lock")
+		err := m.Put(t.Context(), "k", strings.Repeat("x", 8<<20))
+		time.Sleep(update.MinLease)
+		if err != nil || held.Err() != nil {
+			t.Errorf("the put ends with %v, and the lock with %v", err, context.Cause(held))
+		}
+	})
+}
+
+// The break of a lock waits behind a large change. No renewal overtakes it, so the holder stops before the next one
+// begins.
+func TestKeepalivesDoNotOvertakeBreak(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := Start(t, "a")
+		slow, fast := openSlow(c), c.Open("a", "files")
+		openMap[string](t, slow, "files")
+		held := keepLock(t, slow, "lock")
+		time.Sleep(time.Second)
+		if err := openMap[string](t, fast, "files").Put(t.Context(), "k", strings.Repeat("x", 8<<20)); err != nil {
+			t.Fatal(err)
+		}
+		operator := dataclient.NewSession(c.Dial("a", dataclient.Option()))
+		r := datajson.Request{Do: datajson.DoList, Space: "files", Map: update.LockPrefix + "lock"}
+		list, err := operator.Ask(t.Context(), r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Do, r.Key = datajson.DoBreak, list.Entries[0].Key
+		if _, err := operator.Ask(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+		keepLock(t, fast, "lock")
+		if held.Err() == nil {
+			t.Error("two programs hold the lock")
+		}
+	})
 }
 
 // narrowConn receives 100 Mbit/s.

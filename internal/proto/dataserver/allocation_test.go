@@ -99,9 +99,9 @@ func TestBuffersOfFrames(t *testing.T) {
 	fill := func(batches int) {
 		for range batches {
 			for range 2000 {
-				fx.build(copies, 32, encode)
+				fx.build(copies, 32, true, encode)
 			}
-			fx.build(caller, 32, encode)
+			fx.build(caller, 32, true, encode)
 		}
 		fx.Reset()
 	}

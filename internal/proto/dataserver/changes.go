@@ -7,6 +7,7 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
+	"evensong/internal/proto/update"
 )
 
 // target is a CHANGE for one audience.
@@ -156,7 +157,8 @@ func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more bool
 		j.to = len(f.Bytes)
 		return
 	}
-	fx.build(conns, frame.NativeChangeSize(&i), func(b []byte) []byte {
+	isOfRoster := a.blocker || update.IsRoster(c.Object) // the change of a blocker names no object
+	fx.build(conns, frame.NativeChangeSize(&i), !isOfRoster, func(b []byte) []byte {
 		j.from = len(b)
 		b = frame.AppendNativeChange(b, stream, id, more, &i)
 		j.to = len(b)

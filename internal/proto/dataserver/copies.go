@@ -402,7 +402,7 @@ func (m *Machine) sendPart(c *copying, flags frame.NativeCopyFlags, entries bool
 		p.Flags |= frame.NativeCopyLast
 		m.leases.news = m.leases.news || c.conn.keepalives > 0 // see awaitsLock
 	}
-	fx.build(c.conn.id, frame.NativeSize(copyHead+len(p.Entries)), func(b []byte) []byte {
+	fx.build(c.conn.id, frame.NativeSize(copyHead+len(p.Entries)), false, func(b []byte) []byte {
 		return frame.AppendNativeCopy(b, stream, &p)
 	})
 	m.part = p.Entries

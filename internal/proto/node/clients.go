@@ -233,6 +233,9 @@ func (m *Machine) Output(id uint64, dst [][]byte, max int) [][]byte {
 	if c.queue.InFlight() {
 		c.queue.Written(0)
 	}
+	if c.renews {
+		return c.queue.VecUpTo(dst, max, renewerWriteBytes)
+	}
 	return c.queue.Vec(dst, max)
 }
 

@@ -41,6 +41,7 @@ type conn struct {
 	unhandled int // its part of Machine.unhandled
 
 	renews      bool          // it has sent a KEEP
+	barrier     uint64        // no KEPT overtakes other frames before its queue has written so many bytes
 	reserveUsed int           // the part of reserveBytes that it has used
 	turnAt      time.Duration // when the node last had room for its input
 

@@ -5,6 +5,7 @@ package node
 import (
 	"time"
 
+	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/update"
@@ -20,6 +21,8 @@ const (
 	reserveBytes = 4 << 10
 	// reserveCost is added for each of these frames, and so bounds their number.
 	reserveCost = 64
+	// renewerWriteBytes bounds one write to such a connection, because no KEPT can overtake the bytes of a writer.
+	renewerWriteBytes = 256 << 10
 )
 
 // isRenewal reports whether an update of package dataserver belongs in renewalLane. For renewer, see
@@ -64,4 +67,24 @@ func (m *Machine) readInput(now time.Duration, c *conn, b []byte) int {
 	n := c.session.HandleInput(now, b, 1, &m.sfx) // one frame
 	c.reserveUsed += n + reserveCost
 	return n
+}
+
+// Renews reports whether a connection has sent a KEEP. The caller should then keep few unsent bytes in its socket.
+func (m *Machine) Renews(id uint64) bool {
+	c := m.conns[id]
+	return c != nil && c.renews
+}
+
+// addBarrier prevents that a KEPT overtakes any frame that waits at present.
+func (c *conn) addBarrier() { c.barrier = c.queue.Wrote() + uint64(c.queue.Bytes()) }
+
+// sendEarly puts the copy of a KEPT at the front of a long queue, unless a barrier waits there. The copy is a barrier
+// too, so that a client that does not read causes no work.
+func (m *Machine) sendEarly(k dataserver.EarlyKept) {
+	c := m.conns[uint64(k.Conn)]
+	if c == nil || c.closing || c.queue.Bytes() <= renewerWriteBytes || c.queue.Wrote() < c.barrier {
+		return
+	}
+	const size = frame.NativeHeaderSize + 16
+	c.barrier = c.queue.Overtake(m.arena.End(frame.AppendNativeKept(m.arena.Begin(size), k.NativeKeptInfo)))
 }

@@ -112,6 +112,9 @@ func (m *Machine) sayNative(now time.Duration, c *conn, fx *Effects) {
 	if c.open && s.Close == session.Running && len(s.Out) > 0 {
 		b := s.Out
 		m.tell(now, c, m.arena.End(append(m.arena.Begin(len(b)), b...)), fx)
+		if len(b) > frame.NativeFragment { // the queue does not know where these frames end
+			c.addBarrier()
+		}
 		if s.Close == session.Running {
 			s.Out = s.Out[:0]
 			return

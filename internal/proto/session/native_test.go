@@ -374,6 +374,42 @@ func FuzzNative(f *testing.F) {
 	})
 }
 
+// An overtaking frame follows the frames that are partly written or with a writer.
+func TestOvertake(t *testing.T) {
+	const step = frame.NativeHeaderSize + frame.NativeFragment
+	for _, x := range []struct{ written, inFlight, at int }{
+		{0, 0, 0}, {30, 0, 100}, {100, 0, 100}, {101, 0, 100 + step}, {100, step, 100 + step},
+		{100, step + 1, 100 + 2*step}, {100 + 2*step + 11, 0, 210 + 2*step},
+	} {
+		pool := new(buf.Pool)
+		a, q := NewArena(pool), NewQueue(pool, Limits{})
+		ext := func(b []byte) Extent { return a.End(append(a.Begin(len(b)), b...)) }
+		var want []byte
+		for i, n := range []int{100, 2*step + 10, 100} {
+			b := bytes.Repeat([]byte{byte(i)}, n)
+			want = append(want, b...)
+			q.PushFrames(ext(b))
+		}
+		q.Vec(nil, 1<<10)
+		q.Written(x.written)
+		q.VecUpTo(nil, 1<<10, x.inFlight)
+		end := q.Overtake(ext([]byte("kept")))
+		if err := q.CheckInvariants(); err != nil || end != uint64(x.at+4) {
+			t.Fatalf("%+v: the frame ends at %d; %v", x, end, err)
+		}
+		q.Written(0)
+		want = slices.Insert(want, x.at, []byte("kept")...)
+		if got := bytes.Join(q.Vec(nil, 1<<10), nil); !bytes.Equal(got, want[x.written:]) {
+			t.Errorf("%+v: the frame is at %d", x, x.written+bytes.Index(got, []byte("kept")))
+		}
+		q.Written(q.Bytes())
+		a.Close()
+		if n := pool.Charged(); n != 0 {
+			t.Errorf("%+v: %d bytes stay in use", x, n)
+		}
+	}
+}
+
 // The queue keeps the partly written frame, so that the reason for the end can follow.
 func TestDropTail(t *testing.T) {
 	pool := new(buf.Pool)

@@ -172,19 +172,25 @@ func (q *Queue) PushHandshake(e Extent) {
 
 // push queues an extent as one message, with a flag or zero.
 func (q *Queue) push(e Extent, flag uint32) {
+	had := len(q.segs)
+	q.add(e, flag)
+	if len(q.segs) > had {
+		q.maybeCompact()
+	}
+}
+
+// add is push without compaction.
+func (q *Queue) add(e Extent, flag uint32) {
 	if q.closed {
 		panic("session: push to a discarded queue")
 	}
-	n, a, had := e.Len(), e.a, len(q.segs)
+	n, a := e.Len(), e.a
 	q.msgs = append(q.msgs, uint32(n)|flag)
 	q.bytes += n
 	q.high = max(q.high, q.bytes)
 	q.refer(a.cur, a.off, false)
 	if a.size > 0 {
 		q.refer(a.data, len(a.data.Bytes)-a.size, false)
-	}
-	if len(q.segs) > had {
-		q.maybeCompact()
 	}
 }
 
@@ -212,13 +218,20 @@ func (q *Queue) addSeg(s seg) {
 
 // Vec appends the next bytes to write to dst, as at most limit slices for a vectored write. They do not change until
 // Written. Call Written before the next Vec, even if nothing was written.
-func (q *Queue) Vec(dst [][]byte, limit int) [][]byte {
+func (q *Queue) Vec(dst [][]byte, limit int) [][]byte { return q.VecUpTo(dst, limit, q.bytes) }
+
+// VecUpTo is like Vec, but returns at most so many bytes.
+func (q *Queue) VecUpTo(dst [][]byte, limit, bytes int) [][]byte {
 	if q.flying {
 		panic("session: Vec before Written")
 	}
 	for _, s := range q.segs[q.first:min(q.first+limit, len(q.segs))] {
-		dst = append(dst, s.b.Bytes[s.off:s.end:s.end])
-		q.inFlight += s.end - s.off
+		end := s.off + min(s.end-s.off, bytes-q.inFlight)
+		dst = append(dst, s.b.Bytes[s.off:end:end])
+		q.inFlight += end - s.off
+		if q.inFlight == bytes {
+			break
+		}
 	}
 	q.flying = true
 	return dst

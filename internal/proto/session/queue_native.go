@@ -2,7 +2,11 @@
 
 package session
 
-import "evensong/internal/proto/frame"
+import (
+	"slices"
+
+	"evensong/internal/proto/frame"
+)
 
 // In the Evensong protocol, the last frame for a client is the reason why the connection ends. It can follow any
 // complete frame. So a queue must know where frames end, and must be able to drop all frames after the current one.
@@ -23,16 +27,52 @@ func (q *Queue) PushFrames(e Extent) Verdict {
 	return v
 }
 
-// DropTail drops all waiting bytes, except the rest of a message or frame that is partly written or with a writer.
-func (q *Queue) DropTail() {
+// begun returns the waiting bytes of the messages and frames that are partly written or with a writer, and the index of
+// the next one in msgs.
+func (q *Queue) begun() (bytes, next int) {
 	need := q.inFlight
 	if need == 0 && q.partial {
 		need = 1
 	}
-	keep, last := 0, q.firstMsg
-	for ; keep < need; last++ {
-		keep += int(q.msgs[last] &^ uncounted)
+	for next = q.firstMsg; bytes < need; next++ {
+		bytes += int(q.msgs[next] &^ uncounted)
 	}
+	return bytes, next
+}
+
+// Overtake queues a short frame before all frames that have not begun, and ignores the limits. It returns the value of
+// Wrote after that frame.
+func (q *Queue) Overtake(e Extent) (end uint64) {
+	ahead, next := q.begun()
+	end = q.wrote + uint64(ahead+e.Len())
+	i := q.first
+	for ; i < len(q.segs) && q.segs[i].end-q.segs[i].off <= ahead; i++ {
+		ahead -= q.segs[i].end - q.segs[i].off
+	}
+	segs, msgs := slices.Clone(q.segs[i:]), slices.Clone(q.msgs[next:])
+	q.segs, q.msgs = q.segs[:i], q.msgs[:next]
+	for _, s := range segs {
+		q.pinned -= s.pin
+	}
+	if ahead > 0 { // the frame divides a segment
+		head := segs[0]
+		head.end = head.off + ahead
+		head.b.Retain()
+		q.addSeg(head)
+		segs[0].off = head.end
+	}
+	q.add(e, uncounted)
+	for _, s := range segs {
+		q.addSeg(s)
+	}
+	q.msgs = append(q.msgs, msgs...)
+	q.maybeCompact()
+	return end
+}
+
+// DropTail drops all waiting bytes, except the rest of a message or frame that is partly written or with a writer.
+func (q *Queue) DropTail() {
+	keep, last := q.begun()
 	for _, msg := range q.msgs[last:] {
 		if msg&uncounted == 0 {
 			q.counted--

@@ -22,8 +22,22 @@ import (
 const unixBufferBytes = 256 << 10
 
 // unsentBytes may wait in the system for a TCP client that does not read, if memory is limited. The system's own bound
-// is 4 MB, which counts in a container. Bytes on their way to the client are not limited.
+// is 4 MB, which counts in a container. The limit also applies to a client with a lease, because its KEPT cannot
+// overtake those bytes. Bytes on their way to the client are not limited.
 const unsentBytes = 256 << 10
+
+// limitUnsent applies unsentBytes to the TCP socket of a client. The connection also works if the system refuses.
+func (c *client) limitUnsent() {
+	c.limitsUnsent = true
+	set := func(fd uintptr) {
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
+	}
+	if c.terminal == nil {
+		set(uintptr(c.fd))
+	} else if raw, err := c.terminal.outer.SyscallConn(); err == nil {
+		_ = raw.Control(set)
+	}
+}
 
 // accept takes the connections that wait at listener i.
 func (l *epollLoop) accept(i int) {
@@ -66,7 +80,7 @@ func (l *epollLoop) admit(fd int, local bool, peer netip.AddrPort) {
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 		_ = unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
 		if l.cfg.Memory.Limited() {
-			_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
+			c.limitUnsent()
 		}
 		k := keepalive(l.cfg.ClientTimeout)
 		_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, int(k.Idle/time.Second))
@@ -351,6 +365,9 @@ func (l *epollLoop) unpause(c *client) {
 func (l *epollLoop) write(c *client) {
 	if c.state > clientFlushing || c.blocked || c.deaf {
 		return
+	}
+	if !c.local && !c.limitsUnsent && l.m.Renews(c.id) {
+		c.limitUnsent()
 	}
 	for range writesPerTurn {
 		l.slices = l.m.Output(c.id, l.slices[:0], slicesPerWrite)

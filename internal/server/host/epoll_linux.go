@@ -149,6 +149,8 @@ type client struct {
 	pages      int           // how often it got the page
 	mayPass    bool          // it is local, and not read yet: see readFirst
 	process    *process      // nil: it has passed no handle
+
+	limitsUnsent bool // see limitUnsent
 }
 
 func newEpollLoop(c *core, ls []*listener.Listener) (_ loop, err error) {

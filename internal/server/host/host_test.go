@@ -263,6 +263,8 @@ func (e *echo) HandleClosed(now time.Duration, id uint64, fx *Effects) {
 	fx.Closes = append(fx.Closes, Close{Session: id, Reason: session.ReasonGone}) // must do no harm
 }
 
+func (e *echo) Renews(uint64) bool { return false }
+
 func (e *echo) Output(id uint64, dst [][]byte, limit int) [][]byte {
 	s := e.sessions[id]
 	if s == nil {

@@ -58,6 +58,8 @@ type Machine interface {
 	// Output appends to dst at most limit slices that must be written next, in order. They do not change until
 	// the next input or Output.
 	Output(id uint64, dst [][]byte, limit int) [][]byte
+	// Renews reports whether a client renews a lease, so that few bytes should wait in its socket.
+	Renews(id uint64) bool
 	// HandleWritten reports the number of written bytes of the last Output.
 	HandleWritten(now time.Duration, id uint64, n int, fx *Effects)
 	// Deliver delivers messages that inputs have made ready, and reports whether there were any.
