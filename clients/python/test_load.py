@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import queue
 import struct
 import unittest
 from collections import deque
@@ -11,7 +12,8 @@ from unittest import mock
 
 from evensong import NULL, DataError
 from evensong._engine import _Engine
-from evensong._native import _KEEP, _Fields
+from evensong._link import _Link
+from evensong._native import _KEEP, _OPEN, _UPDATE, _Fields, _NativeDecoder
 from evensong._updates import _Operation
 
 DONE = 1  # an outcome
@@ -58,6 +60,25 @@ class SlowDaemon:
 
     def ring(self) -> None:
         """Does nothing, because wait returns after each frame."""
+
+
+class TestOvertaking(unittest.TestCase):
+    def test_keep_overtakes_large_update_but_no_open(self) -> None:
+        link: Any = _Link.__new__(_Link)
+        link._out, link._owner, link._sock = queue.SimpleQueue(), mock.Mock(forked=lambda: False), mock.Mock()
+        decoder, arrived = _NativeDecoder(), []
+
+        def receive(data: bytes) -> None:
+            arrived.extend(kind for kind, _ in decoder.feed(data))
+            if len(arrived) == len(sent):
+                link._out.put(b"")
+
+        link._sock.sendall = receive
+        sent = [_UPDATE, _KEEP, _OPEN, _KEEP]
+        for kind in sent:
+            link.push(kind, bytes(1 << 20 if kind == _UPDATE else 12))
+        link._write()
+        self.assertEqual(arrived, [_KEEP, _UPDATE, _OPEN, _KEEP])
 
 
 class TestLoad(unittest.TestCase):

@@ -14,6 +14,7 @@ import struct
 import threading
 import time
 import weakref
+from collections import deque
 from collections.abc import Sequence
 from typing import Callable, Optional, Union
 
@@ -28,6 +29,10 @@ from ._native import (
     _CLOSE,
     _CREDENTIALS,
     _DATA,
+    _FRAME,
+    _KEEP,
+    _OPEN,
+    _PIECE,
     _READ,
     _READY,
     _SLACK,
@@ -39,7 +44,7 @@ from ._native import (
     _NativeDecoder,
 )
 from ._roamer import _PAUSE, _jitter
-from ._sockets import _context, _dial, _opening, _readable, _Secure, _watch
+from ._sockets import _context, _dial, _limit_unsent, _opening, _readable, _Secure, _watch
 from ._terms import _send_with_process
 from ._version import __version__
 
@@ -62,6 +67,7 @@ _SILENT_ATTEMPT = 2.0  # of a failed attempt, from which its address counts as s
 _MOST_FORMER = 256
 # Bytes of one read. The allocator maps new memory for each large buffer, which is too slow for a short answer.
 _SMALL_READ, _LARGE_READ = 1 << 16, 1 << 18
+_LONGEST_FRAME = _FRAME.size + _PIECE
 
 _TOO_OLD = "the daemon %s is older than 0.8.0, which this client needs for replicated data; upgrade the daemons"
 
@@ -113,6 +119,7 @@ class _Link:
             with _opening(sock.close):
                 self._owner.check()
                 _watch(sock)
+                _limit_unsent(sock)
                 if context is not None:
                     self._sock = _Secure(sock, context, at.host)
                     self._sock.handshake(lambda: None if until is None else max(until - time.monotonic(), 0.001))
@@ -232,13 +239,36 @@ class _Link:
         return daemon == self.daemon or daemon in self.peers
 
     def _write(self) -> None:
+        """Writes the frames in their order, except that a KEEP overtakes the remaining pieces of a long body (7.5)."""
+        waiting: deque[bytes] = deque()
         with contextlib.suppress(OSError):
             while True:
-                out = [self._out.get()]
-                out += [self._out.get() for _ in range(self._out.qsize())]
-                if not all(out) or self._owner.forked():
+                if not waiting:
+                    waiting.append(self._out.get())
+                waiting += [self._out.get() for _ in range(self._out.qsize())]
+                if not all(waiting) or self._owner.forked():
                     return
-                self._sock.sendall(b"".join(out))
+                if len(waiting[0]) > _LONGEST_FRAME:
+                    self._write_pieces(waiting.popleft(), waiting)
+                    continue
+                short = []
+                while waiting and len(waiting[0]) <= _LONGEST_FRAME:
+                    short.append(waiting.popleft())
+                self._sock.sendall(b"".join(short))
+
+    def _write_pieces(self, pieces: bytes, waiting: deque[bytes]) -> None:
+        for at in range(0, len(pieces), _LONGEST_FRAME):
+            self._sock.sendall(pieces[at : at + _LONGEST_FRAME])
+            later = [*waiting, *(self._out.get() for _ in range(self._out.qsize()))]
+            waiting.clear()
+            opens = False  # the daemon must know the copies of locks before it renews the lease
+            for frame in later:
+                kind = _FRAME.unpack_from(frame)[1] if frame else None
+                opens = opens or kind == _OPEN
+                if kind == _KEEP and not opens:
+                    self._sock.sendall(frame)
+                else:
+                    waiting.append(frame)
 
     def close(self) -> None:
         if not self._owner.forked():

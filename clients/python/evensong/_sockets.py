@@ -336,6 +336,13 @@ def _watch(sock: socket.socket) -> None:
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, 1000 * _SILENCE)
 
 
+def _limit_unsent(sock: socket.socket) -> None:
+    """Lets few bytes wait in a TCP socket, because no KEEP can overtake them. It also works if the system refuses."""
+    if hasattr(socket, "TCP_NOTSENT_LOWAT"):
+        with contextlib.suppress(OSError):
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 1 << 17)
+
+
 def _keep_alive(sock: socket.socket) -> None:
     """Lets the system close an idle connection if the daemon's machine is silent."""
     if sock.family == getattr(socket, "AF_UNIX", None):
