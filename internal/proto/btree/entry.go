@@ -34,7 +34,10 @@ func (e *Entry) ReadLong(next func() uint64) {
 func (e *Entry) IsPermanent() bool { return e.Client == 0 && e.Lease == 0 }
 
 // AppendEntry appends the encoding of an entry, as tables and snapshots have it.
-func AppendEntry(b []byte, e *Entry) []byte {
+func AppendEntry(b []byte, e *Entry) []byte { return append(AppendHead(b, e), e.Value...) }
+
+// AppendHead appends the encoding of an entry, except for the bytes of its value.
+func AppendHead(b []byte, e *Entry) []byte {
 	b = append(binary.AppendUvarint(b, uint64(len(e.Key))), e.Key...)
 	if e.Mod != 0 {
 		b = append(b, 0, 0)
@@ -49,7 +52,7 @@ func AppendEntry(b []byte, e *Entry) []byte {
 	} else {
 		b = binary.BigEndian.AppendUint64(binary.AppendUvarint(b, e.Version<<1|1), uint64(e.Client))
 	}
-	return append(binary.AppendUvarint(b, uint64(len(e.Value))), e.Value...)
+	return binary.AppendUvarint(b, uint64(len(e.Value)))
 }
 
 // ReadEntry reads the result of AppendEntry.

@@ -32,6 +32,13 @@ type leaf struct {
 	buf       []byte
 	ends      []uint32 // where each entry ends in buf
 	snapshots uint64   // the number of snapshots when the leaf was made: later snapshots and views refer to it
+	tail      *[]byte  // the rest of the value of the only entry; nil: none
+}
+
+// leafOf returns a leaf with one entry, and a capacity of at least room.
+func leafOf(entry []byte, room int, snapshots uint64) *leaf {
+	buf := append(slices.Grow([]byte(nil), room), entry...)
+	return &leaf{buf: buf, ends: []uint32{uint32(len(entry))}, snapshots: snapshots}
 }
 
 func (l *leaf) start(i int) int {
@@ -111,7 +118,7 @@ func (l *leaf) encoded(i int) []byte { return l.buf[l.start(i):l.ends[i]:l.ends[
 func (l *leaf) lastKey() []byte { return l.key(len(l.ends) - 1) }
 
 // fits reports whether the leaf has room for another entry.
-func (l *leaf) fits(entry []byte) bool { return len(l.buf)+len(entry) <= leafBytes }
+func (l *leaf) fits(entry []byte) bool { return l.tail == nil && len(l.buf)+len(entry) <= leafBytes }
 
 // splice replaces the entries from i up to end by one entry, or by none. It returns a copy if a snapshot has the leaf.
 func (l *leaf) splice(i, end int, entry []byte, snapshots uint64) *leaf {

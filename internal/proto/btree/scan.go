@@ -10,7 +10,12 @@ import (
 // Pieces yields the encoding of all entries, in their order. The pieces are the table's own memory, and last like a
 // view.
 func (e *Table) Pieces(yield func([]byte) bool) {
-	e.allLeaves(func(l *leaf) bool { return yield(l.buf) })
+	e.allLeaves(func(l *leaf) bool {
+		if l.tail != nil {
+			return yield(l.head()) && yield(*l.tail)
+		}
+		return yield(l.buf)
+	})
 }
 
 // UnsharedBytes returns the memory that a view does not share with the present table.

@@ -11,7 +11,7 @@
 //	table.go    lookups and changes          iterator.go, scan.go  scans, counts and checksums
 //	builder.go  whole tables in one pass     hints.go              finds keys without a search
 //	entry.go    one entry and its encoding   leaf.go, tree.go      consecutive entries; the nodes above them
-//	check.go    invariants
+//	check.go    invariants                   tail.go               values that move without a copy
 package btree
 
 import (
@@ -35,6 +35,9 @@ type Place struct {
 
 // Found reports whether the place has an entry.
 func (p Place) Found() bool { return p.found }
+
+// Ref returns a reference to the entry at a place that has one.
+func (p Place) Ref() Ref { return Ref{p.leaf, p.i} }
 
 // Len returns the number of entries.
 func (e *Table) Len() int { return e.count }
@@ -149,8 +152,7 @@ func (e *Table) addLeaf(k int, entry []byte, snapshots uint64) {
 	if k == e.width && k > 0 && room <= CopiedBytes {
 		room = leafBytes
 	}
-	buf := append(slices.Grow([]byte(nil), room), entry...)
-	e.insertLeaf(k, &leaf{buf: buf, ends: []uint32{uint32(len(entry))}, snapshots: snapshots}, snapshots)
+	e.insertLeaf(k, leafOf(entry, room, snapshots), snapshots)
 }
 
 // Remove removes the entry at a place.
@@ -178,6 +180,11 @@ func (e *Table) splice(p Place, end int, entry []byte, snapshots uint64) {
 	old := p.leaf
 	count := len(old.ends)
 	from := old.start(p.i)
+	if old.tail != nil && entry != nil {
+		e.setLeaf(p.k, leafOf(entry, len(entry), snapshots), 0, snapshots)
+		e.joinSmall(p.k, snapshots)
+		return
+	}
 	if old.start(end)-from == len(entry) && old.snapshots == snapshots { // the usual case: a value of the same length
 		copy(old.buf[from:], entry)
 		return
@@ -228,7 +235,7 @@ func (e *Table) joinSmall(k int, snapshots uint64) {
 	for j := max(k-1, 0); j <= k && j+1 < e.width; j++ {
 		low := e.leaf(j)
 		high := e.leaf(j + 1)
-		if len(low.buf)+len(high.buf) <= leafBytes/2 {
+		if len(low.buf)+len(high.buf) <= leafBytes/2 && low.tail == nil && high.tail == nil {
 			e.deleteLeaf(j+1, snapshots)
 			e.setLeaf(j, low.join(high, snapshots), len(high.ends), snapshots)
 			return

@@ -101,6 +101,44 @@ func TestEntries(t *testing.T) {
 	}
 }
 
+// Entries with tails stay whole among other changes, also in the encoding of a view.
+func TestTails(t *testing.T) {
+	for seed := range testseed.Of(t, 2, 6) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		var e, view Table
+		var viewed []byte
+		want := map[string][]byte{}
+		for step := range uint64(3000) {
+			key := fmt.Append(nil, r.IntN(300))
+			value := bytes.Repeat([]byte{byte(step)}, 2+r.IntN(300))
+			p, snapshots := e.Find(key), step/50
+			want[string(key)] = value
+			switch {
+			case p.Found() && r.IntN(2) == 0:
+				e.Remove(p, snapshots)
+				delete(want, string(key))
+			case !p.Found() && r.IntN(3) == 0:
+				e.PutWithTail(p, AppendEntry(nil, &Entry{Key: key, Value: value[:1], Version: 1}), value[1:], snapshots)
+			default:
+				e.Put(p, AppendEntry(nil, &Entry{Key: key, Value: value, Version: 1}), snapshots)
+			}
+			if step%50 != 49 {
+				continue
+			}
+			if !bytes.Equal(slices.Concat(slices.Collect(view.Pieces)...), viewed) {
+				t.Fatalf("seed %d, step %d: VIEW: the encoding differs", seed, step)
+			}
+			view, viewed = e.Clone(), nil
+			for _, key := range slices.Sorted(maps.Keys(want)) {
+				viewed = AppendEntry(viewed, &Entry{Key: []byte(key), Value: want[key], Version: 1})
+			}
+			if err := e.Check(); err != nil {
+				t.Fatalf("seed %d, step %d: %v", seed, step, err)
+			}
+		}
+	}
+}
+
 // A snapshot from damaged memory can have keys out of order. They load, unless one is there twice.
 func TestKeysOutOfOrder(t *testing.T) {
 	var b Builder

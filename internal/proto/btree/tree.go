@@ -173,7 +173,7 @@ func (t *tree) bytesOutside(other *tree) (n int) {
 	}
 	for _, l := range t.leaves {
 		if !other.hasLeaf(l) {
-			n += cap(l.buf)
+			n += cap(l.buf) + len(Ref{leaf: l}.Tail())
 		}
 	}
 	for j := range t.children {

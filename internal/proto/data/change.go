@@ -212,17 +212,22 @@ func (s *State) delete(o *object, key []byte, p btree.Place, old *btree.Entry) {
 	if old.Version == 0 {
 		return
 	}
-	s.retire(o, old)
+	s.retire(o, old, p.Ref(), btree.AloneBytes)
 	o.entries.Remove(p, s.snapshots)
 	s.changed(o, key, nil, s.at)
 }
 
-// retire does all for the delete of an entry, except for removing it from its leaf.
-func (s *State) retire(o *object, old *btree.Entry) {
+// retire does all for the delete of an entry, except for removing it from its leaf. The history copies a value of
+// up to copied bytes. A longer one stays in its leaf.
+func (s *State) retire(o *object, old *btree.Entry, source btree.Ref, copied int) {
 	s.growObject(o, -o.sizeOf(old))
 	s.untrack(o, old)
 	if o.store != nil {
-		s.record(deleted, old.Key, old)
+		isPinned := len(old.Value) > copied
+		if isPinned {
+			source.Pin()
+		}
+		s.record(deleted, old.Key, old, isPinned)
 	}
 }
 

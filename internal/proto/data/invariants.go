@@ -128,14 +128,14 @@ func (s *State) checkStore() error {
 		return nil
 	}
 	size, wrong := 0, 0
-	st.byKey.From(nil, func(row btree.Entry) bool {
+	for it := st.byKey.Seek(nil); it.IsValid(); it.Next() {
+		row := it.Entry()
 		twin := st.byTime.Get(st.byTime.Find(momentOf(row.Key).append(nil)))
 		if !st.isRecord(&row) || !bytes.Equal(twin.Value, slices.Concat(row.Value[:1], keyOf(row.Key))) {
 			wrong++
 		}
-		size += recordCost + 2*len(row.Key) + len(row.Value)
-		return true
-	})
+		size += recordCost + 2*len(row.Key) + len(row.Value) + len(it.Ref().Tail())
+	}
 	if wrong > 0 || size != st.historyBytes || st.byKey.Len() != st.byTime.Len() || st.changes > 0 {
 		return fmt.Errorf("the history has %d and %d rows, %d wrong ones, %d open changes, and %d bytes, but counts %d",
 			st.byKey.Len(), st.byTime.Len(), wrong, st.changes, size, st.historyBytes)

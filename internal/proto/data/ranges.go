@@ -56,6 +56,8 @@ const (
 	listedCost = 32
 	// passGain is how many leases dropLeasesIn scans in the time that one separate drop takes.
 	passGain = 10
+	// A range of manyKeys consists mostly of whole leaves, so the history can share shorter values from them.
+	manyKeys = 256
 )
 
 // deleteRange deletes a range. It is the only write of its transaction, so nothing undoes it. The value of the answer
@@ -90,11 +92,7 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	for _, *present = range objects {
 		o := *present
 		count += o.entries.Len()
-		if s.unlisted != nil {
-			s.cutRange(o, r, inOnePass)
-		} else {
-			s.deleteEach(o, r)
-		}
+		s.cutRange(o, r, s.unlisted == nil, inOnePass)
 		count -= o.entries.Len()
 		s.dropIfEmpty(o)
 	}
@@ -107,30 +105,28 @@ func (s *State) deleteRange(r *Range, present **object) Answer {
 	return Answer{Outcome: update.Done, Value: encodeCount(int64(count))}
 }
 
-// deleteEach deletes the entries of an object that are in a range, with a change for each.
-func (s *State) deleteEach(o *object, r *Range) {
-	var keys [][]byte
-	r.scan(o, func(e btree.Entry) bool {
-		keys = append(keys, bytes.Clone(e.Key))
-		return true
-	})
-	for _, key := range keys {
-		s.deleteKey(o, key)
+// cutRange deletes the entries of an object that are in a range. isListed asks for a change for each. detached says
+// that their leases are gone already.
+func (s *State) cutRange(o *object, r *Range, isListed, detached bool) {
+	from, end := []byte(r.From), []byte(r.End)
+	count := o.entries.Between(from, end)
+	copied := btree.AloneBytes
+	if count >= manyKeys {
+		copied = btree.CopiedBytes
 	}
-}
-
-// cutRange deletes the entries of an object that are in a range, without changes. detached says that their leases are
-// gone already.
-func (s *State) cutRange(o *object, r *Range, detached bool) {
-	r.scan(o, func(e btree.Entry) bool {
+	for it := o.entries.Seek(from); count > 0; count-- {
+		e := it.Entry()
 		if detached && o.store == nil { // the history keeps the lease of an entry
 			s.growObject(o, -o.sizeOf(&e))
 			e.Lease = 0
 			s.untrack(o, &e)
 		} else {
-			s.retire(o, &e)
+			s.retire(o, &e, it.Ref(), copied)
 		}
-		return true
-	})
-	o.entries.Cut([]byte(r.From), []byte(r.End), s.snapshots)
+		if isListed {
+			s.changed(o, bytes.Clone(e.Key), nil, s.at)
+		}
+		it.Next()
+	}
+	o.entries.Cut(from, end, s.snapshots)
 }

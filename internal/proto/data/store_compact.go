@@ -130,10 +130,11 @@ func (s *State) stripRecord() int {
 	}
 	records := recordsOf(twin.Value[1:])
 	first := st.byKey.Seek(records)
-	row := st.byKey.Get(st.byKey.Find(append(records, twin.Key...)))
-	size := recordSize(row.Key, row.Value)
+	place := st.byKey.Find(append(records, twin.Key...))
+	row, tail := st.byKey.Get(place), place.Ref().Tail()
+	size := recordSize(row.Key, row.Value) + len(tail)
 	if bytes.Equal(first.Key(), row.Key) {
-		st.historyBytes -= len(row.Value) - 1
+		st.historyBytes -= len(row.Value) + len(tail) - 1
 		s.setRow(&st.byKey, row.Key, row.Value[:1])
 	}
 	return size

@@ -83,13 +83,18 @@ func keyOf(row []byte) []byte {
 	return bytes.ReplaceAll(key, []byte{0, 0xff}, []byte{0})
 }
 
-// replacedBy returns the entry in the value of a row in byKey. Its version is zero if there was none, or if
-// stripRecord has taken it.
-func replacedBy(value []byte) btree.Entry {
+// replacedBy returns the entry in a row of byKey. Its version is zero if there was none, or if stripRecord has taken
+// it.
+func replacedBy(row btree.Ref) btree.Entry {
+	value := row.Entry().Value
 	if effect(value[0]) == created || len(value) == 1 {
 		return btree.Entry{}
 	}
-	return btree.ReadEntry(&binfmt.Reader{Rest: value[1:]})
+	e := btree.ReadEntry(&binfmt.Reader{Rest: value[1:]})
+	if tail := row.Tail(); tail != nil {
+		e.Value = tail
+	}
+	return e
 }
 
 // isRecord reports whether a row of a snapshot can be in byKey.
@@ -114,31 +119,43 @@ func (s *State) recordPut(old, e *btree.Entry) {
 		}
 	}
 	if old.Version == 0 {
-		s.record(created, e.Key, old)
+		s.record(created, e.Key, old, false)
 	} else {
-		s.record(updated, e.Key, old)
+		s.record(updated, e.Key, old, false)
 	}
 }
 
-// record adds a change of the present update to the history.
-func (s *State) record(e effect, key []byte, old *btree.Entry) {
+// record adds a change of the present update to the history. It shares the old value if that is pinned, because a
+// large delete would otherwise need its bytes twice.
+func (s *State) record(e effect, key []byte, old *btree.Entry, isPinned bool) {
 	value := append(s.recorded[:0], byte(e))
 	if e != created {
-		value = btree.AppendEntry(value, &btree.Entry{Value: old.Value, Version: old.Version, Lease: old.Lease, Revisions: old.Revisions})
+		value = btree.AppendHead(value, &btree.Entry{Value: old.Value, Version: old.Version, Lease: old.Lease, Revisions: old.Revisions})
+	}
+	var tail []byte
+	if isPinned {
+		tail = old.Value
+	} else if e != created {
+		value = append(value, old.Value...)
 	}
 	s.recorded = value
 	var rowRoom [rowBytes]byte
-	s.addRecord(s.store.now().append(appendRecordsOf(rowRoom[:0], key)), value)
+	s.addRecord(s.store.now().append(appendRecordsOf(rowRoom[:0], key)), value, tail)
 	s.store.changes++
 }
 
 // addRecord adds a row to byKey, and its twin to byTime.
-func (s *State) addRecord(row, value []byte) {
+func (s *State) addRecord(row, value, tail []byte) {
 	st := s.store
-	s.setRow(&st.byKey, row, value)
+	if tail == nil {
+		s.setRow(&st.byKey, row, value)
+	} else {
+		s.entry = btree.AppendEntry(s.entry[:0], &btree.Entry{Key: row, Value: value, Version: 1})
+		st.byKey.PutWithTail(st.byKey.Find(row), s.entry, tail, s.snapshots)
+	}
 	s.entry = appendTwin(s.entry[:0], row, value)
 	st.byTime.Put(st.byTime.FindLast(row[len(row)-momentBytes:]), s.entry, s.snapshots)
-	st.historyBytes += recordSize(row, value)
+	st.historyBytes += recordSize(row, value) + len(tail)
 }
 
 // appendTwin appends the entry in byTime for a row of byKey.
@@ -148,7 +165,7 @@ func appendTwin(b, row, value []byte) []byte {
 	return btree.AppendEntry(b, &twin)
 }
 
-// recordSize returns the size of a record by its row in byKey.
+// recordSize returns the size of a record by its row in byKey, without a tail.
 func recordSize(row, value []byte) int { return recordCost + 2*len(row) + len(value) }
 
 // history reads the table byKey of a snapshot, and makes byTime from it.
@@ -190,7 +207,7 @@ func (s *State) removeRecord(p btree.Place) int {
 	var room [rowBytes]byte
 	q := st.byKey.Find(append(appendRecordsOf(room[:0], twin.Value[1:]), twin.Key...))
 	row := st.byKey.Get(q)
-	size := recordSize(row.Key, row.Value)
+	size := recordSize(row.Key, row.Value) + len(q.Ref().Tail())
 	st.byKey.Remove(q, s.snapshots)
 	st.byTime.Remove(p, s.snapshots)
 	st.historyBytes -= size

@@ -64,6 +64,31 @@ func TestViewSharesNodes(t *testing.T) {
 	}
 }
 
+// The history takes deleted values over without a copy, from a whole range and from few keys.
+func TestDeleteSharesValues(t *testing.T) {
+	for _, row := range []struct{ keys, size int }{{20_000, 3000}, {200, 50_000}} {
+		c := storeOf(DefaultBytes)
+		c.fill(t, "events", row.keys, row.size)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		c.storeOps(Op{Kind: OpDelete, Keys: prefixKeys("events")})
+		runtime.ReadMemStats(&after)
+		if each := int(after.TotalAlloc-before.TotalAlloc) / row.keys; each > row.size/2 {
+			t.Errorf("%+v: the delete allocates %d bytes for each key", row, each)
+		}
+	}
+}
+
+func BenchmarkDeleteRange(b *testing.B) {
+	for b.Loop() {
+		b.StopTimer()
+		c := storeOf(512 << 20)
+		c.fill(b, "events", 100_000, 4200)
+		b.StartTimer()
+		c.storeOps(Op{Kind: OpDelete, Keys: prefixKeys("events")})
+	}
+}
+
 // With rules 4, small updates free the history of a large delete in bounded steps.
 func TestTrimIsBounded(t *testing.T) {
 	const keys = 20_000

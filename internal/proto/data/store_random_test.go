@@ -90,7 +90,9 @@ func (w *storeTest) keys() Keys {
 }
 
 func (w *storeTest) value() []byte {
-	return bytes.Repeat([]byte{byte('a' + w.r.IntN(26))}, []int{0, 1, 1, 5, 5, 300, btree.CopiedBytes + 200}[w.r.IntN(7)])
+	letter := w.r.IntN(26)
+	long := []int{btree.CopiedBytes, btree.AloneBytes}[letter%2] + 200
+	return bytes.Repeat([]byte{byte('a' + letter)}, []int{0, 1, 1, 5, 5, 300, long}[w.r.IntN(7)])
 }
 
 // revision returns a revision near those that the store has.

@@ -173,7 +173,7 @@ func (r *reader) get(key []byte, at Moment) *KeyValue {
 	if e.Version == 0 || e.Mod >= at.Revision || e.Mod == 0 { // else it has not changed since then
 		records := recordsOf(key)
 		if past := r.byKey.Seek(at.append(records)); past.IsValid() && bytes.HasPrefix(past.Key(), records) {
-			i, e = past, replacedBy(past.Entry().Value)
+			i, e = past, replacedBy(past.Ref())
 		}
 	}
 	r.left -= rowWork
@@ -212,7 +212,7 @@ func (r *reader) scan(k Keys, at Moment, yield func(KeyValue, btree.Ref) bool) b
 			records := recordsOf(key)
 			past.SkipTo(at.append(records))
 			if past.IsValid() && bytes.HasPrefix(past.Key(), records) {
-				e, source = replacedBy(past.Entry().Value), past.Ref()
+				e, source = replacedBy(past.Ref()), past.Ref()
 				past.SkipTo(append(records, 0xff))
 			}
 		}

@@ -294,12 +294,11 @@ func (s *State) writeStore(op *Op) {
 	case OpDelete:
 		from, end := op.Bounds()
 		r := &Range{Space: update.StoreSpace, Object: update.StoreMap, From: string(from), End: string(end)}
-		if o.entries.Between(from, end)*listedCost <= s.listedLimit {
-			s.deleteEach(o, r)
-			return
+		isListed := o.entries.Between(from, end)*listedCost <= s.listedLimit
+		s.cutRange(o, r, isListed, false)
+		if !isListed {
+			s.unlisted = &Range{Space: update.StoreSpace, Object: update.StoreMap}
 		}
-		s.cutRange(o, r, false)
-		s.unlisted = &Range{Space: update.StoreSpace, Object: update.StoreMap}
 	case OpRange, OpTxn:
 	}
 }
