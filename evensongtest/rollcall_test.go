@@ -336,6 +336,25 @@ func TestRollCallBesideBusyDaemon(t *testing.T) {
 	}
 }
 
+// If all members are busy and distant, a round still lasts long enough for the answers of a majority.
+func TestRollCallAmongBusyDaemons(t *testing.T) {
+	onStage(t, Config{Delay: 5 * ms}, 3, func(s *stage) {
+		m := s.numbers(s.daemons[0])
+		s.update(m, 100*ms, 30*time.Second)
+		s.locked(func() {
+			for _, d := range s.daemons {
+				d.node.HandleBusy(d.clock(), &d.fx)
+				d.perform()
+			}
+		})
+		s.update(m, 5*ms, 200*ms)
+		s.stall(s.daemons[1], 5*ms, time.Second)
+		if pause := s.update(m, ms, 500*ms).longest(); s.verdicts() == 0 || pause > 300*ms {
+			t.Errorf("LIVE-14: %d verdicts, and a pause of %v", s.verdicts(), pause)
+		}
+	})
+}
+
 // TestRollCallUnderLoss: a little loss does not lengthen the usual pause.
 func TestRollCallUnderLoss(t *testing.T) {
 	testlong.Test(t, "a long simulation")
