@@ -7,7 +7,6 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
-	"evensong/internal/proto/update"
 )
 
 // target is a CHANGE for one audience.
@@ -19,11 +18,12 @@ type target struct {
 }
 
 // sendChanges sends the changes of an update to all clients with copies. A client shows them together, so the last
-// change that it gets is marked.
+// change that it gets is marked. For the same reason, all changes are barriers if one of them is in a roster.
 func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
+	isPassable := !changesRoster(list)
 	if a := m.soleAudience(list); a != nil {
 		for i := range list {
-			fx.change(a.conns.list(), &list[i], a, i < len(list)-1)
+			fx.change(a.conns.list(), &list[i], a, i < len(list)-1, isPassable)
 		}
 		return
 	}
@@ -45,9 +45,9 @@ func (m *Machine) sendChanges(list []data.Change, fx *Effects) {
 					return last
 				})
 			}
-			fx.change(rest, t.change, t.audience, true)
+			fx.change(rest, t.change, t.audience, true, isPassable)
 		}
-		fx.change(t.last, t.change, t.audience, false)
+		fx.change(t.last, t.change, t.audience, false, isPassable)
 	}
 	clear(targets)
 	m.targets = targets[:0]
@@ -139,7 +139,7 @@ type lastChange struct {
 }
 
 // change appends a change to the last CHANGE frame, or begins another one.
-func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more bool) {
+func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more, isPassable bool) {
 	if len(conns) == 0 {
 		return
 	}
@@ -154,11 +154,10 @@ func (fx *Effects) change(conns []ConnID, c *data.Change, a *audience, more bool
 	j := &fx.lastChange
 	if f := fx.last(conns, i.Size()); f != nil && j.frame == len(fx.Frames) && j.to == len(f.Bytes) && j.copy == id && j.to-j.from+i.Size() <= changeFrameBytes {
 		f.Bytes = frame.JoinNativeChange(f.Bytes, j.from, more, &i)
-		j.to = len(f.Bytes)
+		j.to, f.IsPassable = len(f.Bytes), f.IsPassable && isPassable
 		return
 	}
-	isOfRoster := a.blocker || update.IsRoster(c.Object) // the change of a blocker names no object
-	fx.build(conns, frame.NativeChangeSize(&i), !isOfRoster, func(b []byte) []byte {
+	fx.build(conns, frame.NativeChangeSize(&i), isPassable, func(b []byte) []byte {
 		j.from = len(b)
 		b = frame.AppendNativeChange(b, stream, id, more, &i)
 		j.to = len(b)

@@ -3,6 +3,7 @@
 package dataserver
 
 import (
+	"evensong/internal/proto/data"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
 )
@@ -45,6 +46,16 @@ func (m *Machine) offerEarly(conn *connection, client update.Registration, kept 
 func (conn *connection) hasPartialRoster() bool {
 	for _, c := range conn.copies {
 		if (!c.whole || c.late) && update.IsRoster(c.object.name) {
+			return true
+		}
+	}
+	return false
+}
+
+// changesRoster reports whether an update has changed a lock, an election or a split.
+func changesRoster(list []data.Change) bool {
+	for i := range list {
+		if update.IsRoster(list[i].Object) {
 			return true
 		}
 	}

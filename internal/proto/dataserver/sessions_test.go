@@ -496,6 +496,8 @@ type oneDaemon struct {
 	fx   Effects
 	sent [][]byte // updates
 	got  []string // frames
+
+	observe func(*Effects) // sees the effects of each input; may be nil
 }
 
 func newDaemon(t *testing.T) *oneDaemon {
@@ -532,6 +534,9 @@ func (w *oneDaemon) input(now time.Duration, in Input) {
 		}
 		for _, id := range w.fx.Suspects {
 			w.got = append(w.got, fmt.Sprint("suspect ", id))
+		}
+		if w.observe != nil {
+			w.observe(&w.fx)
 		}
 		entries := w.fx.Updates
 		w.sent = append(w.sent, entries...)

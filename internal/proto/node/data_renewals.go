@@ -75,7 +75,7 @@ func (m *Machine) Renews(id uint64) bool {
 	return c != nil && c.renews
 }
 
-// addBarrier prevents that a KEPT overtakes any frame that waits at present.
+// addBarrier keeps a KEPT from overtaking any frame that waits at present.
 func (c *conn) addBarrier() { c.barrier = c.queue.Wrote() + uint64(c.queue.Bytes()) }
 
 // sendEarly puts the copy of a KEPT at the front of a long queue, unless a barrier waits there. The copy is a barrier
