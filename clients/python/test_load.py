@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock
 
 from evensong import NULL, DataError
+from evensong._copies import _Roster
 from evensong._engine import _Engine
 from evensong._link import _Link
 from evensong._native import _KEEP, _OPEN, _UPDATE, _Fields, _NativeDecoder
@@ -63,22 +64,26 @@ class SlowDaemon:
 
 
 class TestOvertaking(unittest.TestCase):
-    def test_keep_overtakes_large_update_but_no_open(self) -> None:
+    def test_keep_overtakes_large_update_but_no_reopened_lock(self) -> None:
         link: Any = _Link.__new__(_Link)
         link._out, link._owner, link._sock = queue.SimpleQueue(), mock.Mock(forked=lambda: False), mock.Mock()
         decoder, arrived = _NativeDecoder(), []
 
         def receive(data: bytes) -> None:
             arrived.extend(kind for kind, _ in decoder.feed(data))
-            if len(arrived) == len(sent):
+            if len(arrived) == 5:
                 link._out.put(b"")
 
         link._sock.sendall = receive
-        sent = [_UPDATE, _KEEP, _OPEN, _KEEP]
-        for kind in sent:
-            link.push(kind, bytes(1 << 20 if kind == _UPDATE else 12))
+        engine, lock = SlowDaemon().engine, _Roster("lock:l")
+        engine._link, engine._usable = link, True
+        link.push(_UPDATE, bytes(1 << 20))
+        engine.open(lock)
+        engine._keep(0.0)
+        engine._open_again(lock)
+        engine._keep(0.0)
         link._write()
-        self.assertEqual(arrived, [_KEEP, _UPDATE, _OPEN, _KEEP])
+        self.assertEqual(arrived, [_KEEP, _UPDATE, _OPEN, _OPEN, _KEEP])
 
 
 class TestLoad(unittest.TestCase):

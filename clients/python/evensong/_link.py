@@ -31,7 +31,6 @@ from ._native import (
     _DATA,
     _FRAME,
     _KEEP,
-    _OPEN,
     _PIECE,
     _READ,
     _READY,
@@ -89,6 +88,10 @@ def _family(origin: threading.Thread) -> list[threading.Thread]:
     """Returns a reading thread and the threads of its connections. It omits those that have ended."""
     threads = [origin, *(ref() for ref in _origins.keyrefs())]
     return [thread for thread in threads if thread and _origins.get(thread, thread) is origin and thread.is_alive()]
+
+
+class _Barrier(bytes):
+    """A frame that no KEEP may overtake."""
 
 
 class _Link:
@@ -188,6 +191,10 @@ class _Link:
         """Sends a frame soon."""
         self._out.put(_native_frame(kind, body))
 
+    def push_barrier(self, kind: int, body: bytes) -> None:
+        """Sends a frame that no KEEP may overtake."""
+        self._out.put(_Barrier(_native_frame(kind, body)))
+
     def read(self, timeout: float) -> list[tuple[int, bytes]]:
         """Returns the frames that arrive, or none after a timeout."""
         self._owner.check()
@@ -261,11 +268,11 @@ class _Link:
             self._sock.sendall(pieces[at : at + _LONGEST_FRAME])
             later = [*waiting, *(self._out.get() for _ in range(self._out.qsize()))]
             waiting.clear()
-            opens = False  # the daemon must know the copies of locks before it renews the lease
+            is_barred = False
             for frame in later:
                 kind = _FRAME.unpack_from(frame)[1] if frame else None
-                opens = opens or kind == _OPEN
-                if kind == _KEEP and not opens:
+                is_barred = is_barred or isinstance(frame, _Barrier)
+                if kind == _KEEP and not is_barred:
                     self._sock.sendall(frame)
                 else:
                     waiting.append(frame)

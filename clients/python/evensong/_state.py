@@ -161,12 +161,16 @@ class _State(abc.ABC):
         self.start()
         copy.number = next(self._numbers)
         self._copies[copy.number] = copy
-        self._open_again(copy)
-
-    def _open_again(self, copy: _Copy) -> None:
         copy.whole = False
         if self._usable:
             self._push(_OPEN, copy.request(self._name, self.epoch))
+
+    def _open_again(self, copy: _Copy) -> None:
+        """Replaces a copy. The old copy of a lock may lack a break, so the daemon must get its OPEN before a KEEP."""
+        copy.whole = False
+        if self._usable and self._link is not None:
+            push = self._link.push_barrier if isinstance(copy, _Roster) else self._link.push
+            push(_OPEN, copy.request(self._name, self.epoch))
 
     def drop(self, copy: _Copy) -> None:
         """Ends a copy."""
