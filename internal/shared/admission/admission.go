@@ -21,6 +21,8 @@ const (
 	fullTrips = 4
 	// The queue may always take shortQueue, so that the usual changes of the latency hold no call back.
 	shortQueue = 400 * time.Millisecond
+	// When calls have had to wait for heldTrips round trips, the gate shortens a long queue even without overload.
+	heldTrips = 4
 	// A call may spend round trips on a growing window if each takes at most this part of its time.
 	nearShare = 16
 	// baseTime is how long the shortest latency counts as that of the path.
@@ -84,6 +86,7 @@ type Gate[T any] struct {
 	last      sample
 	slowUntil time.Time // until then startBytes does not apply, because a recent answer was slow
 	refusedAt time.Time // when a call last had to wait
+	freeAt    time.Time // when a call was last answered during whose flight no call had to wait
 
 	heardAt time.Time     // when the last answer came, or when a call was sent after an idle time
 	gap     time.Duration // the longest recent time without an answer
@@ -163,16 +166,34 @@ func (g *Gate[T]) isBounded(now time.Time, c *Call[T]) bool {
 }
 
 // hasTime reports whether a call would probably get its answer before a timer ends it, and behind a short queue.
-// Without overload, a long queue only stops growing, because another load may cause its latency.
+// Without overload, a long queue at first only stops growing, because the path or another load may cause its latency.
+// If that keeps calls waiting, the queue shrinks too, so that measureFloor finds the cause.
 func (g *Gate[T]) hasTime(now time.Time, c *Call[T]) bool {
-	needsReserve := g.bytes+c.counted() > g.last.ahead || g.isOverloaded(c.timeFrom(c.addedAt))
-	return g.fits(now, c, c.timeFrom(now), needsReserve)
+	left, whole := c.timeFrom(now), c.timeFrom(c.addedAt)
+	switch {
+	case g.isOverloaded(whole):
+		return g.fits(now, c, left, g.shortFor(left))
+	case g.bytes+c.counted() > g.last.ahead || g.heardAt.Sub(g.freeAt) > heldTrips*g.last.took:
+		// The time that is left would give the smallest window to the gate whose calls wait longest.
+		return g.fits(now, c, left, g.shortFor(whole))
+	default:
+		return g.fits(now, c, left, math.MaxInt64)
+	}
 }
 
 // isLate reports whether the deadline of a call is too near. Without overload, a call needs no reserve, because passing
 // it over could fail it needlessly.
 func (g *Gate[T]) isLate(now time.Time, c *Call[T]) bool {
-	return !g.fits(now, c, c.untilDeadline(now), g.isOverloaded(c.untilDeadline(c.addedAt)))
+	left, short := c.untilDeadline(now), time.Duration(math.MaxInt64)
+	if g.isOverloaded(c.untilDeadline(c.addedAt)) {
+		short = g.shortFor(left)
+	}
+	return !g.fits(now, c, left, short)
+}
+
+// shortFor returns the latency of a short queue for a call that has this time.
+func (g *Gate[T]) shortFor(within time.Duration) time.Duration {
+	return max(time.Duration(shortShare*float64(within)), shortQueue, fullTrips*g.floor)
 }
 
 // isOverloaded reports whether the ring needs more than a time for all calls that wait or are in flight.
@@ -180,14 +201,15 @@ func (g *Gate[T]) isOverloaded(within time.Duration) bool {
 	return g.last.ahead > 0 && g.predict(g.demand) > float64(within)
 }
 
-// fits reports whether a call would probably get its answer within a time. needsReserve demands a short queue.
-func (g *Gate[T]) fits(now time.Time, c *Call[T], within time.Duration, needsReserve bool) bool {
+// fits reports whether a call would probably get its answer within a time, behind a queue of at most short.
+func (g *Gate[T]) fits(now time.Time, c *Call[T], within, short time.Duration) bool {
 	if g.last.ahead == 0 || !g.isBounded(now, c) {
 		return true
 	}
 	predicted := g.predict(g.bytes + c.counted())
-	isShort := predicted <= max(shortShare*float64(within), float64(max(shortQueue, fullTrips*g.floor)))
-	return (isShort || !needsReserve) && predicted <= usedShare*float64(within)
+	// A short queue may always grow by one call. Otherwise a latency just below the bound would hold the window.
+	isShort := predicted <= float64(short) || (g.last.took <= short && g.predict(g.bytes) <= float64(short))
+	return isShort && predicted <= usedShare*float64(within)
 }
 
 // predict returns the latency of the last one of these bytes in flight.
@@ -205,6 +227,9 @@ func (g *Gate[T]) Answer(now time.Time, c *Call[T]) {
 	}
 	g.heardAt = now
 	took, isBusy := now.Sub(c.sentAt), !g.refusedAt.Before(c.sentAt)
+	if !isBusy {
+		g.freeAt = now
+	}
 	if took < g.base || (now.Sub(g.baseAt) > baseTime && !isBusy) {
 		g.base, g.baseAt = took, now
 	}

@@ -29,6 +29,7 @@ type model struct {
 	batch             time.Duration // answers leave at multiples of this time, as after a sync
 	pause             time.Duration // of the queue, in the middle of the run
 	other             time.Duration // that another load adds from the third second on
+	newcomers         int           // further callers, which begin in the tenth second
 	timeout           time.Duration
 	length            time.Duration // of the run; zero: usualTime
 	patience          time.Duration // after which the daemon gives up a call, which stays in the queue; zero: never
@@ -98,6 +99,9 @@ func (m model) play() (succeeded, failed int) {
 		begin(i % m.programs)
 	}
 	for ; now < runTime; now += ms {
+		for i := 0; now == 9*time.Second && i < m.newcomers; i++ {
+			begin(i % m.programs)
+		}
 		for ; len(flight) > 0 && flight[0].answerAt <= now; flight = flight[1:] {
 			c := flight[0]
 			gates[c.program].Answer(epoch.Add(now), &c.Call)
@@ -207,6 +211,27 @@ func TestGateFailsNoCallWithoutOverload(t *testing.T) {
 		if failed > inevitable || got < want*9/10 {
 			t.Errorf("HARMLESS: %s: %d succeed and %d fail, but without a gate %d and %d",
 				name, got, failed, want, inevitable)
+		}
+	}
+}
+
+// The window follows further callers after the latency has risen, whether it is above or below that of a short queue.
+func TestWindowGrowsAfterTheLatency(t *testing.T) {
+	for name, m := range map[string]model{
+		"above the bound":  {callers: 10, newcomers: 40, other: 700 * ms, timeout: 5 * time.Second},
+		"far above":        {callers: 10, newcomers: 10, other: 1500 * ms, timeout: 5 * time.Second},
+		"just below":       {callers: 4, newcomers: 16, other: 560 * ms, timeout: 5 * time.Second},
+		"few newcomers":    {callers: 10, newcomers: 3, other: 700 * ms, timeout: 5 * time.Second},
+		"at a port":        {callers: 10, newcomers: 40, other: 700 * ms, timeout: time.Hour, patience: 5 * time.Second},
+		"a short deadline": {callers: 10, newcomers: 20, other: 450 * ms, timeout: 2 * time.Second},
+	} {
+		m.programs, m.service, m.path, m.bytes, m.length = 1, ms/100, 20*ms, 100, 200*time.Second
+		got, failed := m.play()
+		m.isOpen, m.patience = true, 0
+		want, _ := m.play()
+		t.Logf("%s: %d succeed and %d fail; without a gate %d succeed", name, got, failed, want)
+		if got < want*9/10 {
+			t.Errorf("GOODPUT: %s: %d calls succeed, but the ring carries %d", name, got, want)
 		}
 	}
 }
