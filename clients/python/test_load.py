@@ -67,7 +67,8 @@ class TestOvertaking(unittest.TestCase):
     def test_keep_overtakes_large_update_but_no_reopened_lock(self) -> None:
         link: Any = _Link.__new__(_Link)
         link._out, link._owner, link._sock = queue.SimpleQueue(), mock.Mock(forked=lambda: False), mock.Mock()
-        decoder, arrived = _NativeDecoder(), []
+        decoder = _NativeDecoder()
+        arrived: list[int] = []
 
         def receive(data: bytes) -> None:
             arrived.extend(kind for kind, _ in decoder.feed(data))

@@ -168,9 +168,13 @@ class _State(abc.ABC):
     def _open_again(self, copy: _Copy) -> None:
         """Replaces a copy. The old copy of a lock may lack a break, so the daemon must get its OPEN before a KEEP."""
         copy.whole = False
-        if self._usable and self._link is not None:
-            push = self._link.push_barrier if isinstance(copy, _Roster) else self._link.push
-            push(_OPEN, copy.request(self._name, self.epoch))
+        if not self._usable or self._link is None:
+            return
+        request = copy.request(self._name, self.epoch)
+        if isinstance(copy, _Roster):
+            self._link.push_barrier(_OPEN, request)
+        else:
+            self._link.push(_OPEN, request)
 
     def drop(self, copy: _Copy) -> None:
         """Ends a copy."""
