@@ -168,9 +168,11 @@ func TestGateFollowsTheThroughput(t *testing.T) {
 		"catch-up at a port":   {callers: 900, timeout: time.Hour, patience: 5 * time.Second, slowdown: 6},
 		"nearly too busy":      {callers: 250, timeout: 5 * time.Second, slowdown: 4},
 		"overload by catch-up": {callers: 1200, timeout: 30 * time.Second, slowdown: 4, length: 200 * time.Second},
-		"burst, then catch-up": {callers: 1, newcomers: 249, timeout: 5 * time.Second, slowdown: 4, length: 50 * time.Second},
-		"another load":         {callers: 900, timeout: 5 * time.Second, other: 700 * ms},
-		"another heavy load":   {callers: 900, timeout: 5 * time.Second, other: 1500 * ms},
+		"burst, then catch-up": {
+			callers: 1, newcomers: 249, timeout: 5 * time.Second, slowdown: 4, length: 50 * time.Second,
+		},
+		"another load":       {callers: 900, timeout: 5 * time.Second, other: 700 * ms},
+		"another heavy load": {callers: 900, timeout: 5 * time.Second, other: 1500 * ms},
 	} {
 		m.programs, m.service, m.path, m.length = 1, 15*ms, 2*ms, cmp.Or(m.length, 100*time.Second)
 		got, _ := m.play()
