@@ -144,7 +144,7 @@ func (d *Daemon) Recover(ctx context.Context, r Recovery) error {
 }
 
 // UpgradeData gives the data the newest format version of this release. Daemons upgrade older data to version 6 by
-// themselves, so the call has no effect until a release has a later version.
+// themselves. The call raises it to version 7, which release 0.8.0 cannot use.
 func (d *Daemon) UpgradeData(ctx context.Context) error {
 	c := d.host.Control()
 	err := c.AwaitUpdates(ctx)

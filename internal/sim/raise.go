@@ -79,7 +79,10 @@ func (w *World) planRaise() {
 	voters := w.hosts[:len(w.voters)]
 	change, entries := r.writeLog(voters)
 	rules := 1 + r.rnd.Uint64N(data.LiveRules-1)
-	at := slices.IndexFunc(entries, func(e []byte) bool { return bytes.Equal(e[1:], update.AppendRules(nil, data.Rules)) })
+	at := slices.IndexFunc(entries, func(e []byte) bool {
+		return bytes.Equal(e[1:], update.AppendRules(nil, data.Rules)) ||
+			bytes.Equal(e[1:], update.AppendRules(nil, data.LiveRules)) // with the previous release
+	})
 	first := update.AppendRules(entries[at][:1:1], rules)
 	if rules == 1 { // such data has no entry with its rules
 		first = update.AppendLeave(entries[at][:1:1], 1)

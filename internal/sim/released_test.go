@@ -138,6 +138,8 @@ func releasedOverlay(t *testing.T) string {
 	add("internal/proto/evs/features.go", filepath.Join(source, "internal/proto/evs/features.go"))
 	add("internal/proto/evs/evs.go", "../proto/evs/evs.go",
 		"type Configuration struct {", "type Configuration struct {\nFeatures Features")
+	// Any daemon can go back to the release, so new data must have rules that the release knows.
+	add("internal/proto/replica/choose.go", "../proto/replica/choose.go", "RulesOf(m.level)", "data.LiveRules")
 	add("internal/released/prefetch/none.go", "testdata/released/prefetch.go.txt")
 	add("internal/sim/releasedmachine.go", "testdata/released/machine.go.txt")
 	add("internal/sim/releasedkeeper.go", "testdata/released/keeper.go.txt")

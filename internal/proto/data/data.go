@@ -362,6 +362,9 @@ func (s *State) applyWrites(u *update.Parsed, c *client) Answer {
 		defer clear(s.puts.list) // it refers to leaves
 		return s.transact(u, c, puts)
 	}
+	if u.Verb == update.VerbSwap && s.rules.hasChains() {
+		u.Version = c.resolve(u.Version)
+	}
 	a := s.change(u)
 	if u.Verb == update.VerbPut && a.Outcome == update.Done {
 		s.lastPut = s.at

@@ -13,8 +13,8 @@ import (
 // that precede the raise, because each replica must pass them with the same result. A replica can also write a snapshot
 // before it reaches the raise.
 //
-// Only this file compares the version with an old one. Other files describe rules 6, and ask a predicate where older
-// rules differ. TestRulesAsReleased has the recorded logs that freeze each difference.
+// Only this file compares the version with an old one. Other files describe the newest rules, and ask a predicate
+// where older rules differ. TestRulesAsReleased has the recorded logs that freeze each difference.
 
 // LiveRules are the oldest rules under which daemons serve data. A daemon raises older data to them by itself. The
 // previous release knows them too, so that raise prevents no rollback. Newer rules wait for the operator.
@@ -66,6 +66,10 @@ func (r ruleSet) exemptsMachines() bool { return r >= 5 } // room_machines.go
 // Rules 6 began with release 0.8.0.
 
 func (r ruleSet) hasLargeValues() bool { return r >= 6 } // large.go of package update
+
+// Rules 7 follow release 0.8.0. Running data can lack them until the operator upgrades it.
+
+func (r ruleSet) hasChains() bool { return r >= 7 } // client.resolve
 
 // knowsUpdate reports whether the rules know an update. Otherwise it only takes a position.
 func (r ruleSet) knowsUpdate(u *update.Parsed) bool {

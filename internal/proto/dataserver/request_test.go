@@ -38,7 +38,7 @@ func TestRequests(t *testing.T) {
 		{`{"do":"list"}`, `{"outcome":"done","entries":[{"map":"limits","size":2},{"counter":"visits","version":12,"value":-9223372036854775807}]}`},
 		{`{"do":"list","space":"other"}`, `{"outcome":"done","entries":[]}`},
 		{`{"do":"list","map":"none","stale":true}`, `{"outcome":"done","entries":[]}`},
-		{`{"do":"status","id":"s"}`, `{"id":"s","outcome":"done","status":{"commits":true,"disk":false},"rules":6}`},
+		{`{"do":"status","id":"s"}`, `{"id":"s","outcome":"done","status":{"commits":true,"disk":false},"rules":7}`},
 		{`{"do":"delete","counter":"visits"}`, `{"outcome":"done"}`},
 		{`{"do":"get","counter":"visits"}`, `{"outcome":"not found","text":"visits does not exist"}`},
 		{`{"do":"delete","counter":"limits"}`, `{"outcome":"wrong kind","text":"\"limits\" is a map","reason":"map"}`},
@@ -163,7 +163,7 @@ func TestRights(t *testing.T) {
 		{`{"do":"export","space":"x","page":2}`, `{"outcome":"refused","text":"no access rule permits this client to read the space \"x\"; an operator can add the rule: allow read space=x from=NETWORK"}`},
 		{`{"do":"transact","then":[{"do":"add","counter":"c"}]}`, `{"outcome":"refused","text":"no access rule permits this client to change the space \"main\"; an operator can add the rule: allow change space=main from=NETWORK"}`},
 		{`{"do":"delete","space":"log","map":"m","key":"k"}`, `{"outcome":"refused","text":"an access rule does not permit this client to change the space \"log\": deny change space=log"}`},
-		{`{"do":"status"}`, `{"outcome":"done","status":{"commits":true,"disk":false},"rules":6}`},
+		{`{"do":"status"}`, `{"outcome":"done","status":{"commits":true,"disk":false},"rules":7}`},
 	} {
 		if got := w.ask(c.request, rules.For(&access.Principal{User: "a"}), 1<<20); got != c.want {
 			t.Errorf("%s:\ngot  %s\nwant %s", c.request, got, c.want)

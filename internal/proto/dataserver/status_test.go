@@ -58,3 +58,27 @@ func TestStartOver(t *testing.T) {
 		}
 	}
 }
+
+// Clients learn of chained swaps when the data gets rules 7. Those of 0.8.0 would refuse the field.
+func TestAnnouncesChains(t *testing.T) {
+	for _, wantsIDs := range []bool{false, true} {
+		m := New(1 << 32)
+		var last frame.NativeDataInfo
+		handle := func(in Input) {
+			var fx Effects
+			m.HandleInput(&in, &fx)
+			for _, f := range fx.Frames {
+				last, _ = frame.ParseNativeData(f.Bytes[frame.NativeHeaderSize:])
+			}
+		}
+		handle(Input{Kind: InputConnOpened, Conn: 1, WantsIDs: wantsIDs})
+		handle(Input{Kind: InputStatus, Epoch: 1000, Status: Status{Commits: true}})
+		handle(Input{Kind: InputEntries, Entries: [][]byte{update.AppendBegin(nil, 1000)}})
+		for _, rules := range []uint64{6, 7} {
+			handle(Input{Kind: InputEntries, Entries: [][]byte{update.AppendRules(nil, rules)}})
+			if last.Epoch != 1000 || last.Chains != (wantsIDs && rules == 7) {
+				t.Errorf("with rules %d, a client that wants IDs (%t) gets %+v", rules, wantsIDs, last)
+			}
+		}
+	}
+}

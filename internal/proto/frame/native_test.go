@@ -53,6 +53,8 @@ func nativeCases() []nativeCase {
 	ranged.From, ranged.End, ranged.Marks = []byte("a/"), []byte("a0"), true
 	state := NativeDataInfo{Flags: NativeDataOnDisk, Epoch: 1 << 50, Sentence: "no majority"}
 	identified := NativeDataInfo{Flags: NativeDataCommits, Epoch: 1 << 50, IDs: NativeDataIDs{1 << 50, 1<<63 | 7}}
+	chaining := identified
+	chaining.Chains = true
 	answer := NativeAnswerInfo{1<<50 + 7, 3, 80, 80, 1, 0, []byte("v")}
 	part := NativeCopyPart{4, NativeCopyLast, 2, 1 << 50, 79, NativeEntries(nil).Append(12, "eu", []byte("100")).Append(13, "us", nil)}
 	changed := NativeChanged{80, false, []byte("eu"), []byte("200"), false, false}
@@ -103,6 +105,7 @@ func nativeCases() []nativeCase {
 		{"DROP", AppendNativeDrop(nil, 4), uint32(4)},
 		{"DATA", AppendNativeData(nil, &state), state},
 		{"DATA with IDs", AppendNativeData(nil, &identified), identified},
+		{"DATA with chains", AppendNativeData(nil, &chaining), chaining},
 		{"ANSWER", AppendNativeAnswer(nil, 1, &answer), answer},
 		{"READY", AppendNativeReady(nil, NativeReadyInfo{5, 80, 9, false}), NativeReadyInfo{5, 80, 9, false}},
 		{"READY early", AppendNativeReady(nil, NativeReadyInfo{5, 80, 0, true}), NativeReadyInfo{5, 80, 0, true}},

@@ -114,9 +114,29 @@ func TestRaise(t *testing.T) {
 		err := a.m.UpgradeData(c.Now, &a.fx)
 		c.after(0)
 		c.Pass(time.Second)
-		if err != nil || c.raises() != raises {
-			t.Errorf("RAISE: a merge and the command have added %d updates: %v", c.raises()-raises, err)
+		if c.raises() != raises {
+			t.Errorf("RAISE: a merge and the command have added %d updates", c.raises()-raises)
 		}
+		if err == nil || a.m.DataRules() != data.LiveRules {
+			t.Errorf("RAISE: without a voter, the command has given the data rules %d: %v", a.m.DataRules(), err)
+		}
+	}
+}
+
+// The newest rules wait for the operator.
+func TestUpgradeData(t *testing.T) {
+	c := newTunedCluster(t, func(cfg *Config) {
+		cfg.DataVoters = []string{"a", "b"}
+		withRules(t, cfg, data.LiveRules)
+	}, "a", "b")
+	c.Pass(time.Second)
+	a := c.nodes[0]
+	before := a.m.DataRules()
+	err := a.m.UpgradeData(c.Now, &a.fx)
+	c.after(0)
+	c.Pass(time.Second)
+	if after := c.nodes[1].m.DataRules(); err != nil || before != data.LiveRules || after != data.Rules {
+		t.Errorf("RAISE: the command has changed rules %d to %d: %v", before, after, err)
 	}
 }
 

@@ -50,7 +50,8 @@ import (
 //	add     delta 8
 //	put     key: length 2, bytes · value                 delete  key
 //	swap    version 8 · key: length 2, bytes · value     only if the key has this version; zero: if there is no key
-//	remove  version 8 · key: length 2, bytes             delete, on the same condition
+//	        with Chained in the version: only if an earlier operation of the client has written the entry
+//	remove  version 8 · key: length 2, bytes             delete, only if the key has this version
 //	drop    deletes a counter
 //	transact  several writes with conditions: see writes.go
 //	store   a request of etcd's clients: see data/store_update.go
@@ -239,9 +240,24 @@ func (o *Operation) AppendDelete(b []byte, key string) []byte {
 	return appendKey(o.append(b, VerbDelete), key)
 }
 
-// AppendSwap sets a key of a map if it has a version.
+// Chained marks the version of a swap as the number of an earlier operation of the same client. No entry has such a
+// version, so rules before 7 answer Conflict.
+const Chained = 1 << 63
+
+// AppendSwap sets a key of a map if it has a version. An impossible version causes a conflict, and is never Chained.
 func (o *Operation) AppendSwap(b []byte, key string, version uint64, value []byte) []byte {
-	b = binary.BigEndian.AppendUint64(o.append(b, VerbSwap), version)
+	return o.appendSwap(b, key, min(version, Chained-1), value)
+}
+
+// AppendChainedSwap sets a key of a map if the client's operation with a number has written the present entry. So the
+// client can send it before it knows the version of that entry. It causes a conflict if the client has confirmed that
+// operation, or if the number is zero.
+func (o *Operation) AppendChainedSwap(b []byte, key string, number uint64, value []byte) []byte {
+	return o.appendSwap(b, key, Chained|number, value)
+}
+
+func (o *Operation) appendSwap(b []byte, key string, condition uint64, value []byte) []byte {
+	b = binary.BigEndian.AppendUint64(o.append(b, VerbSwap), condition)
 	return append(appendKey(b, key), value...)
 }
 

@@ -121,7 +121,7 @@ func rollInMemory(t *testing.T) {
 	old := previous(t)
 	rounds := map[string][]string{ // the program of each round; the first one begins the data
 		"begun by the release": {old, "", "", old, old, ""},
-		"begun by this source": {"", "", old, ""},
+		"begun by this source": {"", "", ""}, // the release lacks the rules of such data
 	}
 	for name, programs := range rounds {
 		t.Run(name, func(t *testing.T) {
