@@ -346,7 +346,7 @@ func (tx *Tx) awaitTurn(ctx context.Context) (*turn, error) {
 		return tx.turn, nil
 	}
 	tx.turn.end()
-	return tx.space.turns.take(ctx, wants...)
+	return tx.space.turns.take(ctx, updater{}, wants...)
 }
 
 // TxMap reads and writes a map in a transaction. [Map.In] returns it.

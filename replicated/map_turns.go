@@ -51,6 +51,9 @@ type turn struct {
 	behind int           // seats that are not first
 	begun  chan struct{} // closed when the turn begins; nil: it began at once
 	timer  *time.Timer   // ends the turn after the limit
+
+	updater updater      // zero: the call is a transaction
+	after   *pendingSwap // the previous turn has offered it; final when the turn begins
 }
 
 // needsSeat reports whether a want must stand in line. Readers do not delay each other. The caller holds the lock.
@@ -70,9 +73,10 @@ func (q *turns) try(wants ...want) *turn {
 }
 
 // take waits for a turn. The caller ends it.
-func (q *turns) take(ctx context.Context, wants ...want) (*turn, error) {
+func (q *turns) take(ctx context.Context, u updater, wants ...want) (*turn, error) {
 	q.mu.Lock()
 	t := q.enter(wants)
+	t.updater = u
 	q.mu.Unlock()
 	if t.begun == nil {
 		return t, nil
@@ -140,6 +144,22 @@ func (t *turn) covers(wants []want) bool {
 		has[s.want], has[want{place: s.place}] = true, true // a seat that writes also serves a read
 	}
 	return !slices.ContainsFunc(wants, func(w want) bool { return !has[w] && t.turns.needsSeat(w) })
+}
+
+// offer gives a swap to the next call in the line of an Update, and reports whether that call may follow it. The caller
+// must then end the turn.
+func (t *turn) offer(p *pendingSwap) bool {
+	t.turns.mu.Lock()
+	defer t.turns.mu.Unlock()
+	if len(t.seats) == 0 || t.seats[0].element.Next() == nil {
+		return false
+	}
+	next := t.seats[0].element.Next().Value.(*seat).turn
+	if !p.chain.admits(next.updater) {
+		return false
+	}
+	next.after = p
+	return true
 }
 
 // endReads gives up the entries that a turn only reads.

@@ -224,7 +224,7 @@ func BenchmarkLockWaiters(b *testing.B) {
 }
 
 func BenchmarkUpdateCallers(b *testing.B) {
-	for _, n := range []int{10, 500} {
+	for _, n := range []int{10, 64, 500} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			m := openLimits(b, inRealTime(b).open())
 			b.ResetTimer()
