@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"strings"
 	"sync/atomic"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -15,19 +14,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
-
-// etcdServer is the command line of server me.
-func etcdServer(program, dir string, me int, peers, clients []string) []string {
-	var all []string
-	for i, p := range peers {
-		all = append(all, fmt.Sprintf("m%d=http://%s", i, p))
-	}
-	client, peer := "http://"+clients[me], "http://"+peers[me]
-	return []string{program, "--name", fmt.Sprintf("m%d", me), "--data-dir", dir,
-		"--listen-client-urls", client, "--advertise-client-urls", client,
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
-		"--initial-cluster", strings.Join(all, ","), "--log-level", "error"}
-}
 
 // etcd is a gRPC client of one server, which may be a port of Evensong. Its connections take turns, because one alone
 // limits the rate.

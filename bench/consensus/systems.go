@@ -4,13 +4,9 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"time"
 
-	"evensong/internal/testing/testcluster"
+	"evensong/bench/run"
 )
 
 // The kinds of systems.
@@ -58,17 +54,5 @@ func (s *system) hasDaemons() bool {
 
 // buildEtcd returns the path of the server. etcd.mod pins its version, and the go command caches the executable.
 func buildEtcd(ctx context.Context) (string, error) {
-	top, err := testcluster.Checkout()
-	if err != nil {
-		return "", err
-	}
-	var problem strings.Builder
-	cmd := exec.CommandContext(ctx, "go", "tool", "-modfile", "consensus/etcd.mod", "-n", etcdPackage)
-	cmd.Dir, cmd.Stderr = filepath.Join(top, "bench"), &problem
-	cmd.Env = append(cmd.Environ(), "GOWORK=off") // a workspace refuses -modfile
-	path, err := cmd.Output()
-	if err != nil {
-		return "", fmt.Errorf("build etcd: %w\n%s", err, problem.String())
-	}
-	return strings.TrimSpace(string(path)), nil
+	return run.Tool(ctx, "bench", "-modfile", "consensus/etcd.mod", etcdPackage)
 }
