@@ -24,6 +24,13 @@ const jobLibrary = `
 await() { until [ -e "$1" ] || [ ! -e lib ]; do sleep .02; done; }
 idle() { : >ready; await end; }
 state() { case $(cat /proc/$(cat $1)/stat 2>/dev/null) in '' | *') Z '*) echo gone ;; *) echo alive ;; esac; }
+child() { until pgrep -x -P $1 $2; do sleep .02; done; }
+# waiting starts a job whose lock another job has, and sets keeper.
+waiting() {
+	evensong lock "$$" -- sh -c '. ./lib; idle' & await ready
+	set -m; evensong lock "$$" -- echo a & set +m
+	keeper=$(child $(child $! job-holder) job-keeper); echo $keeper >keeper; sleep .3
+}
 `
 
 // A jobForm is a bash script that runs a job under the wrapper $W, and its output.
@@ -95,6 +102,15 @@ func jobForms() []jobForm {
 				else cat /proc/$p/comm; fi
 			done
 			kill -STOP $found; kill -9 $found; until [ $(state pid) = gone ]; do sleep .02; done`},
+		{name: "signals while waiting", want: "a\n0", own: true, unlike: "flock has no keeper",
+			script: `. ./lib; waiting; kill -USR1 -$!; kill -STOP $keeper; : >end; wait $!; echo $?`},
+		{name: "keeper killed while waiting", want: "a\n0", own: true, unlike: "flock has no keeper",
+			script: `. ./lib; waiting; kill -9 $keeper; until [ $(state keeper) = gone ]; do sleep .02; done
+			: >end; wait $!; echo $?`},
+		{name: "killed while waiting", want: "137", own: true, unlike: "flock has no keeper",
+			script: `. ./lib; waiting; kill -9 $!; wait $!; echo $?; until [ $(state keeper) = gone ]; do sleep .02; done`},
+		{name: "interrupted while waiting", want: "1\ngone", own: true, unlike: "flock has no keeper",
+			script: `. ./lib; waiting; kill $!; wait $!; echo $?; state keeper`},
 		{name: "no room for a copy", script: `ulimit -f 1; $W echo a`, want: "a"},
 		{name: "wait 0", want: "a\nb\n7\n7\n7", own: true, unlike: "flock -n ends with status 1",
 			script: `try() { evensong $1 --wait $2 try -- "${@:3}"; }; try lock 0 echo a; try elect 1ns echo b
@@ -181,7 +197,7 @@ func jobShell(t *testing.T, addr, wrapper string, args ...string) *exec.Cmd {
 // A job gives the same status and output as under flock, or its form has the reason for the difference.
 func TestLockBesideFlock(t *testing.T) {
 	testlong.Test(t, "bash, flock and hundreds of processes")
-	needJobShell(t)
+	needJobShell(t, "pgrep")
 	t.Parallel()
 	addr := startDaemon(t)
 	// A line about the start of the data must not become the output of a form.

@@ -36,9 +36,9 @@ func execute(args []string, prepare func(*exec.Cmd)) (*exec.Cmd, error) {
 	return c, err
 }
 
-// connect gives a process the job's input and output.
+// connect gives a process the job's input and output, and further variables in its environment.
 func (j *Job) connect(c *exec.Cmd, env []string) {
-	c.Env, c.Stdin, c.Stdout, c.Stderr = env, j.Stdin, j.Stdout, j.Stderr
+	c.Env, c.Stdin, c.Stdout, c.Stderr = append(os.Environ(), env...), j.Stdin, j.Stdout, j.Stderr
 	c.WaitDelay = j.killTime // if another process keeps the output open
 }
 

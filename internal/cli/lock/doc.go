@@ -12,7 +12,8 @@
 //
 // The command stays in the process group of the stand-in, so the terminal treats it like any other command. The keeper
 // leaves the session, so no signal to that group stops or kills it. If the keeper dies, the holder ends the processes.
-// The keeper has another executable, so it survives SIGKILL to all processes with that of this program.
+// The keeper has another executable, so it survives SIGKILL to all processes with that of this program. It starts
+// before the wait for the lock, and runs the command on the holder's order.
 //
 // Other systems cannot adopt orphans, and Linux without /proc cannot list them. There, one process runs the command in
 // a process group of its own, and ends that group.

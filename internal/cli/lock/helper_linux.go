@@ -30,6 +30,7 @@ const ownProgram = "/proc/self/exe"
 type message struct {
 	Args     [][]byte       `json:",omitempty"` // first message: the command line, which need not be UTF-8
 	KillTime time.Duration  `json:",omitempty"` // first message to the keeper
+	Env      []string       `json:",omitempty"` // second message to the keeper: further variables for the command
 	Until    time.Duration  `json:",omitempty"` // the lease ends then, by [monotonic]
 	Signal   syscall.Signal `json:",omitempty"`
 	ToGroup  bool           `json:",omitempty"` // Signal is a [groupSignal]

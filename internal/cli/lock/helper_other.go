@@ -17,4 +17,9 @@ func Pid() int { return os.Getpid() }
 
 func relayedSignals() <-chan os.Signal { return nil }
 
+// kept is the type of a keeper, which only Linux has.
+type kept struct{}
+
+func (j *Job) prepare() (discard func()) { return func() {} }
+
 func (j *Job) launch(_ lease, env []string) (command, error) { return j.startGroup(env) }

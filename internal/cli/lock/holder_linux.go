@@ -22,16 +22,39 @@ type kept struct {
 	restore func() // lets Ctrl-Z stop this process again
 }
 
-// launch starts the command. If the system refuses the disguise of the keeper, that runs as this program.
-func (j *Job) launch(l lease, env []string) (command, error) {
-	if !canHelp() {
-		return j.startGroup(env)
+// prepare starts the keeper of a holder before the wait for the lock, because that takes longer than a short command.
+// The caller must stay on its thread until it calls discard, which ends the keeper unless launch has taken it.
+func (j *Job) prepare() (discard func()) {
+	if standIn != nil {
+		j.spare, _ = j.startKeeper() // launch tries again, and reports the error
 	}
-	k := &kept{lease: l, restore: func() {}}
+	return func() { j.takeSpare().discard() }
+}
+
+// takeSpare returns the prepared keeper, or nil if there is none.
+func (j *Job) takeSpare() *kept {
+	k := j.spare
+	j.spare = nil
+	return k
+}
+
+// discard ends a keeper that has no command. k may be nil.
+func (k *kept) discard() {
+	if k != nil {
+		_ = k.keeper.Process.Kill() // it may have ended
+		_ = k.keeper.Wait()
+		k.link.file.Close()
+	}
+}
+
+// startKeeper starts a keeper, which waits for the order to run the command. If the system refuses its disguise, it
+// runs as this program.
+func (j *Job) startKeeper() (*kept, error) {
+	k := &kept{restore: func() {}}
 	start := func(keeper *exec.Cmd) (err error) {
 		k.keeper = keeper
-		j.connect(keeper, env)
-		k.link, err = startHelper(keeper, j.Command, message{KillTime: j.killTime, Until: k.until()})
+		j.connect(keeper, nil)
+		k.link, err = startHelper(keeper, j.Command, message{KillTime: j.killTime})
 		return err
 	}
 	disguised := helper(keeperName, syscall.SIGCONT)
@@ -46,6 +69,30 @@ func (j *Job) launch(l lease, env []string) (command, error) {
 	if err != nil {
 		return nil, err
 	}
+	return k, nil
+}
+
+// hasEnded reports whether a signal has ended the keeper during the wait for the lock.
+func (k *kept) hasEnded() bool {
+	p, exists := hiddenChild(k.keeper.Process.Pid)
+	return !exists || p.dead
+}
+
+// launch starts the command, with further variables in its environment.
+func (j *Job) launch(l lease, env []string) (command, error) {
+	k := j.takeSpare()
+	if k == nil && !canHelp() {
+		return j.startGroup(env)
+	}
+	if k == nil || k.hasEnded() {
+		k.discard()
+		var err error
+		if k, err = j.startKeeper(); err != nil {
+			return nil, err
+		}
+	}
+	k.lease = l
+	k.order(message{Env: env, Until: k.until()})
 	if standIn != nil {
 		// A stopped job keeps its lock. A job that waits must stop, or its command would start after Ctrl-Z.
 		k.restore = ignoreStops()

@@ -50,12 +50,22 @@ func keep(holder *link, args []string, first message) message {
 		group: unix.Getpgrp(), asked: map[identity]time.Time{},
 	}
 	k.session, _ = unix.Getsid(0) // it cannot fail for this process
-	if first.Until != 0 && first.Until <= monotonic() {
+	go func() {
+		defer close(orders)
+		for m, err := holder.receive(); err == nil; m, err = holder.receive() {
+			orders <- m
+		}
+	}()
+	start, ok := k.awaitStart()
+	if !ok {
+		return message{Status: k.status}
+	}
+	if start.Until != 0 && start.Until <= monotonic() {
 		return message{Lost: true}
 	}
-	k.extend(first.Until)
+	k.extend(start.Until)
 	c, err := execute(args, func(c *exec.Cmd) {
-		c.Stdin, c.Stdout, c.Stderr = os.Stdin, os.Stdout, os.Stderr
+		c.Env, c.Stdin, c.Stdout, c.Stderr = append(os.Environ(), start.Env...), os.Stdin, os.Stdout, os.Stderr
 		c.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // init runs on the main thread
 	})
 	if err != nil {
@@ -65,14 +75,29 @@ func keep(holder *link, args []string, first message) message {
 	// orphaned, and Ctrl-Z would stop it even where no shell can continue it.
 	_, _ = unix.Setsid() // it fails only for the leader of a group
 	k.command, k.running = c.Process.Pid, true
-	go func() {
-		defer close(orders)
-		for m, err := holder.receive(); err == nil; m, err = holder.receive() {
-			orders <- m
-		}
-	}()
 	k.run()
 	return message{Status: k.status, Lost: k.lost}
+}
+
+// awaitStart waits until the holder has the lock. It gives up if the holder dies, and at a signal that also ends the
+// holder's wait. Other signals of that time are not meant for the command.
+func (k *keeper) awaitStart() (start message, ok bool) {
+	for orders := k.orders; !ok || len(k.signals) > 0; {
+		select {
+		case start, ok = <-orders:
+			if !ok {
+				return start, false
+			}
+			orders = nil
+			signal.Stop(catch()) // returns when the runtime has passed on all earlier signals
+		case sig := <-k.signals:
+			if mayEnd(sig) {
+				k.status = exitSignal + int(sig.(syscall.Signal))
+				return start, false
+			}
+		}
+	}
+	return start, true
 }
 
 // run returns when the command and its processes have ended.

@@ -75,6 +75,7 @@ type Job struct {
 	Signals  <-chan os.Signal // for the command; see [Signals]
 	killTime time.Duration    // for tests
 	tellTime time.Duration
+	spare    *kept // the keeper that waits for the lock with the holder
 }
 
 // Find returns an error with the exit code of a shell if there is no such command. Callers use it before they connect.
@@ -112,6 +113,9 @@ func (j Job) Run(ctx context.Context, s Space) error {
 	defer cancel()
 	r := &runner{Job: &j, space: s, giveUp: cancel}
 	j.killTime, j.tellTime = cmp.Or(j.killTime, killTime), cmp.Or(j.tellTime, tellTime)
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	defer j.prepare()()
 	go r.passSignals(ctx)
 	go r.tell(ctx)
 	err := r.acquire(ctx)
@@ -329,7 +333,7 @@ func (r *runner) begin(ctx context.Context, token replicated.Token) (command, er
 		return nil, ctx.Err()
 	}
 	l, _ := ctx.(lease)
-	c, err := r.launch(l, append(os.Environ(), fmt.Sprintf("%s=%d", TokenVariable, token)))
+	c, err := r.launch(l, []string{fmt.Sprintf("%s=%d", TokenVariable, token)})
 	if err != nil {
 		return nil, cli.Exit(exitNotExecutable, err)
 	}
