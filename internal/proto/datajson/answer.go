@@ -7,6 +7,8 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"slices"
@@ -351,14 +353,15 @@ func (a *Answer) Encode(most int) []byte {
 			"a copy, or by HTTP", len(a.Value)+len(a.Bytes))})
 }
 
+// unescaped are the options with which values come back as they were stored.
+var unescaped = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.EscapeForHTML(false))
+
 func encode(v any) []byte { return appendEncoded(nil, v) }
 
 func appendEncoded(to []byte, v any) []byte {
 	b := bytes.NewBuffer(to)
-	e := json.NewEncoder(b)
-	e.SetEscapeHTML(false) // values come back as they were stored
-	if err := e.Encode(v); err != nil {
+	if err := jsonv2.MarshalWrite(b, v, unescaped); err != nil {
 		panic("datajson: an answer that is no JSON: " + err.Error()) // value has checked it
 	}
-	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
+	return b.Bytes()
 }

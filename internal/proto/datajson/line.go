@@ -127,12 +127,11 @@ func ParseLine(b []byte) (l Line, err error) {
 		return l, errors.New("the line is not UTF-8")
 	}
 	var j lineJSON
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if err := d.Decode(&j); err != nil {
+	rest, err := decodeStrictly(b, &j)
+	if err != nil {
 		return l, fmt.Errorf("the line is not an entry: %w", err)
 	}
-	if len(bytes.TrimSpace(b[d.InputOffset():])) > 0 {
+	if len(bytes.TrimSpace(rest)) > 0 {
 		return l, errors.New("the line has text after the entry")
 	}
 	if j.Map != "" && j.Machine != "" {

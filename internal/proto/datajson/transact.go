@@ -117,9 +117,10 @@ func (r *Request) checkTransaction() error {
 			return fmt.Errorf(`condition %d of "if": %w`, i+1, err)
 		}
 	}
-	written := map[[3]string]bool{}
+	written := make(map[[3]string]bool, len(r.Then))
 	for i := range r.Then {
-		q, err := r.Then[i].request()
+		q := r.Then[i].request()
+		err := r.Then[i].check(&q)
 		if name := [3]string{q.Map, q.Counter, q.Key}; err == nil && written[name] {
 			err = fmt.Errorf("%s is changed twice; a transaction can change each key and counter once", q.name())
 		} else {
@@ -137,25 +138,30 @@ func (r *Request) checkTransaction() error {
 }
 
 // request is the step as a request of its own.
-func (s *Step) request() (Request, error) {
+func (s *Step) request() Request {
 	r := Request{Do: s.Do, Map: s.Map, Counter: s.Counter, Key: s.Key, Value: s.Value, Bytes: s.Bytes, TTL: s.TTL}
 	if s.Machine {
 		r.Key = cmp.Or(s.Key, update.PositionKey(0)) // stands for the key that the daemons choose
 	}
+	r.isOfMachine = s.Machine
+	return r
+}
+
+// check finds the mistakes of a step, whose request is r.
+func (s *Step) check(r *Request) error {
 	switch {
 	case s.Machine && s.Map == "":
-		return r, errors.New(`"machine" needs the name of a state machine in "map"`)
+		return errors.New(`"machine" needs the name of a state machine in "map"`)
 	case s.Machine && s.TTL != nil, s.Restore && (s.Machine || s.TTL != nil || s.Do != DoPut):
-		return r, errors.New(`"ttl" and "restore" are for a put into a map, and cannot be combined`)
+		return errors.New(`"ttl" and "restore" are for a put into a map, and cannot be combined`)
 	case s.Do != DoPut && s.Do != DoDelete && s.Do != DoAdd:
-		return r, fmt.Errorf(`"do" cannot be %.30q; use put, delete or add`, s.Do)
+		return fmt.Errorf(`"do" cannot be %.30q; use put, delete or add`, s.Do)
 	case s.Do == DoDelete && s.Counter != "":
-		return r, errors.New("a transaction cannot delete a counter; send a delete request for it")
+		return errors.New("a transaction cannot delete a counter; send a delete request for it")
 	case s.Counter != "" && s.Key != "":
-		return r, errors.New(`a counter has no "key"`)
+		return errors.New(`a counter has no "key"`)
 	}
-	r.isOfMachine = s.Machine
-	return r, r.check()
+	return r.check()
 }
 
 // appendTransaction appends the request as the operation o.
@@ -172,11 +178,12 @@ func (r *Request) appendTransaction(b []byte, o *update.Operation) []byte {
 }
 
 func (s *Step) appendWrites(writes []update.Write) []update.Write {
-	q, _ := s.request()
+	q := s.request()
 	w := update.Write{Do: update.WritePut, Kind: kindOf(s.Counter, s.Machine), Object: q.Object(), Key: s.Key}
 	whole := s.Machine && s.Key == ""
 	switch {
 	case s.Do == DoAdd:
+		_ = q.check() // it reads the number; checkTransaction has reported errors
 		w.Do, w.Delta = update.WriteAdd, q.delta
 	case s.Do == DoDelete && whole:
 		return append(writes, update.DeleteMachine(s.Map)...)

@@ -19,8 +19,8 @@ const pureRoot = "internal/proto"
 // pureStd are the packages of the standard library that pure packages may import. Given only these, a package cannot
 // reach a socket, a file, another goroutine or the environment.
 var pureStd = strings.Fields(`
-	bytes cmp container/heap encoding/binary encoding/json errors fmt hash/crc32 hash/fnv iter maps math math/bits math/rand/v2
-	net/netip slices strconv strings time unicode/utf8`)
+	bytes cmp container/heap encoding/binary encoding/json encoding/json/jsontext encoding/json/v2 errors fmt hash/crc32
+	hash/fnv iter maps math math/bits math/rand/v2 net/netip slices strconv strings time unicode/utf8`)
 
 // pureNames restricts packages of which only a part is pure to the names listed. Time is a number that the caller
 // gives, and randomness comes from the *rand.Rand that New was given.
