@@ -17,7 +17,11 @@ import (
 // Name returns a name unchanged if it is one readable line. Otherwise it returns the name in quotes, with escape
 // sequences of Go.
 func Name(s string) string {
-	if strings.IndexFunc(s, func(r rune) bool { return r == '\n' || !shown(r) }) < 0 && utf8.ValidString(s) {
+	plain := 0 // most names are ASCII, and a loop over their bytes is several times as fast
+	for plain < len(s) && ' ' <= s[plain] && s[plain] <= '~' {
+		plain++
+	}
+	if plain == len(s) || strings.IndexFunc(s, func(r rune) bool { return r == '\n' || !shown(r) }) < 0 && utf8.ValidString(s) {
 		return s
 	}
 	return strconv.Quote(s)
