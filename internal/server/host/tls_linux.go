@@ -3,11 +3,13 @@
 package host
 
 import (
+	"bufio"
 	"crypto/tls"
 	"io"
 	"log/slog"
 	"net"
 	"os"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -26,6 +28,7 @@ type terminal struct {
 	inner  *net.UnixConn // to the loop
 	config *tls.Config   // of the handshake
 	tls    *tls.Conn
+	input  *batcher // between TLS and inner
 	gate   *tlsgate.Conn
 	linger time.Duration
 	// secured and failed report the result of the handshake to the loop. secured returns when the loop has it; false:
@@ -33,6 +36,47 @@ type terminal struct {
 	secured func(cert access.CertName) bool
 	failed  func(why string)
 	over    atomic.Bool // the loop has closed its end
+}
+
+// A batcher is the socket below TLS. It collects the decrypted input until TLS has to read that socket again. A client
+// can send a record for each small message, and the loop would otherwise wake up for each.
+type batcher struct {
+	net.Conn
+	to    io.Writer
+	batch *bufio.Writer // nil: no input waits, so that an idle connection has no buffer
+}
+
+var batchBuffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, tlsBytes) }}
+
+// Read implements net.Conn.
+func (b *batcher) Read(p []byte) (int, error) {
+	if err := b.flush(); err != nil {
+		return 0, err
+	}
+	return b.Conn.Read(p)
+}
+
+func (b *batcher) flush() error {
+	if b.batch == nil {
+		return nil
+	}
+	err := b.batch.Flush()
+	b.batch.Reset(nil)
+	batchBuffers.Put(b.batch)
+	b.batch = nil
+	return err
+}
+
+// A batchWriter adds decrypted input to the batch.
+type batchWriter struct{ *batcher }
+
+// Write implements io.Writer.
+func (w batchWriter) Write(p []byte) (int, error) {
+	if w.batch == nil {
+		w.batch = batchBuffers.Get().(*bufio.Writer)
+		w.batch.Reset(w.to)
+	}
+	return w.batch.Write(p)
 }
 
 // looksLikeTLS checks the first byte of a connection without reading it. Not known: nothing has arrived yet, because a
@@ -120,7 +164,8 @@ func (l *epollLoop) newTerminal(c *client, config *tls.Config) (t *terminal, nea
 	t = &terminal{side: l.tls, config: config, outer: outer.(*net.TCPConn), inner: far.(*net.UnixConn)}
 	t.linger = lingerTime + l.cfg.Slack
 	_ = t.outer.SetKeepAliveConfig(keepalive(l.cfg.ClientTimeout).KeepAliveConfig)
-	t.tls, t.gate = l.tls.server(t.outer, config)
+	t.input = &batcher{Conn: t.outer, to: t.inner}
+	t.tls, t.gate = l.tls.server(t.input, config)
 	return t, pair[0], nil
 }
 
@@ -155,7 +200,7 @@ func (t *terminal) run() {
 	said := make(chan struct{})
 	go func() {
 		defer close(said)
-		if readErr, _ := pump(t.inner, t.tls); readErr != nil {
+		if readErr, _ := pump(batchWriter{t.input}, t.tls); readErr != nil && t.input.flush() == nil {
 			_ = t.inner.CloseWrite() // the loop reads the remaining bytes, and then the end
 		}
 	}()
