@@ -513,6 +513,17 @@ class TestTLS(unittest.TestCase):
             if isinstance(event, View) and len(event.members) == members:
                 return
 
+    def test_bursts(self) -> None:
+        """Both sides take many small records at once, and neither keeps the last ones back."""
+        with evensong.connect(TLS[1], "a", membership=False, ssl_context=self.context()) as a:
+            a.join("bursts")
+            for count in (1, 2, 700, 1):
+                sent = [b"%d" % i * (i % 90) for i in range(count)]
+                for data in sent:
+                    a.multicast(data, "bursts")
+                self.assertEqual([getattr(a.receive(WAIT), "data", None) for _ in sent], sent)
+                self.assertFalse(a.poll())
+
     def test_session(self) -> None:
         for address in ("evensongs://" + TLS[1], TLS[1]):
             with self.subTest(address), evensong.connect(address, "a", ssl_context=self.context()) as a:

@@ -6,6 +6,7 @@ shares no code with the daemon, so each checks the other."""
 
 from __future__ import annotations
 
+import functools
 import struct
 import sys
 from collections.abc import Sequence
@@ -98,28 +99,28 @@ def encode_frame(
     kind: int, private: str, groups: Sequence[str], mess_type: int = 0, data: bytes = b"", big: bool = LOCAL_BIG
 ) -> bytes:
     """Returns a frame for the daemon (3), by default in the byte order of this machine."""
-    if not -0x8000 <= _number("type", mess_type) <= 0x7FFF:
-        raise Error(Code.ILLEGAL_MESSAGE, "type %d: use -32768 to 32767" % mess_type)
-    if len(groups) > _MAX_GROUPS:
-        raise Error(Code.ILLEGAL_GROUP, "%d groups in one message; use at most %d" % (len(groups), _MAX_GROUPS))
-    if len(data) + _NAME * len(groups) > _MAX_PAYLOAD:
+    before, size, names = _envelope(kind, private, tuple(groups), _number("type", mess_type), big)
+    if len(data) + len(names) > _MAX_PAYLOAD:
         raise Error(
             Code.MESSAGE_TOO_LONG,
             "%d bytes to %d group%s; at most %d are allowed"
-            % (len(data), len(groups), "" if len(groups) == 1 else "s", _MAX_PAYLOAD - _NAME * len(groups)),
+            % (len(data), len(groups), "" if len(groups) == 1 else "s", _MAX_PAYLOAD - len(names)),
         )
-    ints = ">i" if big else "<i"
-    return b"".join(
-        (
-            _word(kind, big),
-            _field(private),
-            struct.pack(ints, len(groups)),
-            _word((mess_type & 0xFFFF) << 8, big),
-            struct.pack(ints, len(data)),
-            b"".join(map(_field, groups)),
-            data,
-        )
-    )
+    return b"".join((before, size.pack(len(data)), names, data))
+
+
+@functools.lru_cache(maxsize=1024)  # most messages have the same groups as an earlier one
+def _envelope(
+    kind: int, private: str, groups: tuple[str, ...], mess_type: int, big: bool
+) -> tuple[bytes, struct.Struct, bytes]:
+    """Returns the bytes of a frame before the size of its data, the format of that size, and the names after it."""
+    if not -0x8000 <= mess_type <= 0x7FFF:
+        raise Error(Code.ILLEGAL_MESSAGE, "type %d: use -32768 to 32767" % mess_type)
+    if len(groups) > _MAX_GROUPS:
+        raise Error(Code.ILLEGAL_GROUP, "%d groups in one message; use at most %d" % (len(groups), _MAX_GROUPS))
+    ints = struct.Struct(">i" if big else "<i")
+    before = _word(kind, big) + _field(private) + ints.pack(len(groups)) + _word((mess_type & 0xFFFF) << 8, big)
+    return before, ints, b"".join(map(_field, groups))
 
 
 def _int16(value: int) -> int:
@@ -306,10 +307,13 @@ class Decoder:
         return View(group, _view_id(data[:12], order), members, cause, changed, tuple(sets), mine, index)
 
 
+_SERVICE_BITS = _LEVELS | int(Service.SELF_DISCARD) | 0x70000000
+
+
 def _service(service: int) -> int:
     service = int(_number("service", service, "evensong.Service.SAFE, for example"))  # operators of flags are slow
     level = service & _LEVELS
-    if level == 0 or level & (level - 1) or service & ~(_LEVELS | int(Service.SELF_DISCARD) | 0x70000000):
+    if level == 0 or level & (level - 1) or service & ~_SERVICE_BITS:
         raise Error(Code.ILLEGAL_SERVICE, "%#x: use one level, optionally with SELF_DISCARD" % service)
     return service
 
@@ -336,11 +340,9 @@ class _Frames:
         if not groups:
             raise Error(Code.ILLEGAL_GROUP, 'no group; name one or more after the data: multicast(data, "chat")')
         for g in groups:
-            _text(
-                "group",
-                g,
-                "give them one by one: multicast(data, *groups)" if isinstance(g, (list, tuple, set)) else "",
-            )
+            if not isinstance(g, str):
+                hint = "give them one by one: multicast(data, *groups)" if isinstance(g, (list, tuple, set)) else ""
+                _text("group", g, hint)
         return encode_frame(_service(service), self.private_group, groups, mess_type, body)
 
     def _kill(self) -> bytes:

@@ -137,6 +137,7 @@ class _Secure:
         self._write_lock = threading.RLock()  # locked before the other one: keeps the order of TLS records
         self._plain = b""  # decrypted, not received; only for the receiving thread
         self._ended = False
+        self._failure: Optional[ssl.SSLError] = None  # of the record after those in _plain
         self.is_drained = False  # the next data has to come from the socket
 
     def handshake(self, left: Callable[[], Optional[float]]) -> None:
@@ -181,15 +182,25 @@ class _Secure:
         return True
 
     def _decrypt(self) -> bool:
-        """Takes the next record, and reports whether TLS has an answer to send."""
+        """Takes all complete records, because a busy daemon sends many small ones. It reports whether TLS has an answer
+        to send."""
         self.is_drained = False
+        if self._failure is not None:
+            raise self._failure
+        records: list[bytes] = []
         try:
-            self._plain = self._tls.read(1 << 16)
-            self._ended = not self._plain
+            while not self._ended and (not records or self._in.pending):
+                records.append(self._tls.read(1 << 16))
+                self._ended = not records[-1]
         except ssl.SSLWantReadError:
-            self.is_drained = True
+            self.is_drained = not records
         except ssl.SSLZeroReturnError:
             self._ended = True
+        except ssl.SSLError as e:
+            if not records or _is_interrupt(e):
+                raise
+            self._failure = e
+        self._plain = b"".join(records)
         return self._out.pending > 0
 
     def recv(self, size: int) -> bytes:
