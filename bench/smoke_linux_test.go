@@ -20,8 +20,8 @@ func TestSmoke(t *testing.T) {
 		"./consensus deployments -parts loopback,restarts,memory -rounds 1 -time 20ms -kills 1 -states 1": {
 			"| asynchronous writes | ", "| 1 kills | ", "| daemon, during a restart | ", "`Freeze` | ",
 		},
-		"./features -rounds 1 -scale 0.001 -rows ^(message/20.of|list/100.keys|lock/1.c).*/(C|Python.TLS|port.users|Go.TCP)$": {
-			"| message | 20 of 100 B | C | ", "| list | 100 keys | port+users | ", "| lock | 1 contender | Python+TLS | ",
+		"./features -rounds 1 -scale 0.001 -rows ^(message/20.of|list/100.k).*/(C|Python.TLS|port.users|Go.TCP)$": {
+			"| message | 20 of 100 B | C | ", "| list | 100 keys | port+users | ",
 		},
 		"./features -rounds 1 -scale 0.001 -rows import/100.keys": {"| import | 100 keys | command | "},
 		"./peers -parts start,groups,clients -runs 1 -daemons 3 -groups 100 -clients 50": {

@@ -19,7 +19,7 @@ import (
 var (
 	pythonAPI  = &api{features: goAPI.features, prepare: preparePython}
 	cAPI       = &api{features: []string{"message"}, prepare: prepareC}
-	commandAPI = &api{features: append([]string{"message", "export", "import"}, dataFeatures...), prepare: prepareCommand}
+	commandAPI = &api{features: append([]string{"export", "import"}, goAPI.features...), prepare: prepareCommand}
 	etcdctlAPI = &api{features: append([]string{"export"}, dataFeatures...), isEtcd: true, prepare: prepareEtcdctl}
 	exactAPI   = &api{features: []string{"import"}, prepare: prepareExact}
 )

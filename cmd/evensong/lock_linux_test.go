@@ -108,7 +108,8 @@ func jobForms() []jobForm {
 			script: `. ./lib; waiting; kill -9 $keeper; until [ $(state keeper) = gone ]; do sleep .02; done
 			: >end; wait $!; echo $?`},
 		{name: "killed while waiting", want: "137", own: true, unlike: "flock has no keeper",
-			script: `. ./lib; waiting; kill -9 $!; wait $!; echo $?; until [ $(state keeper) = gone ]; do sleep .02; done`},
+			script: `. ./lib; waiting; kill -9 $!; wait $!; echo $?
+			until [ $(state keeper) = gone ]; do sleep .02; done`},
 		{name: "interrupted while waiting", want: "1\ngone", own: true, unlike: "flock has no keeper",
 			script: `. ./lib; waiting; kill $!; wait $!; echo $?; state keeper`},
 		{name: "no room for a copy", script: `ulimit -f 1; $W echo a`, want: "a"},

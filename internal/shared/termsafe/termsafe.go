@@ -21,7 +21,10 @@ func Name(s string) string {
 	for plain < len(s) && ' ' <= s[plain] && s[plain] <= '~' {
 		plain++
 	}
-	if plain == len(s) || strings.IndexFunc(s, func(r rune) bool { return r == '\n' || !shown(r) }) < 0 && utf8.ValidString(s) {
+	if plain == len(s) {
+		return s
+	}
+	if strings.IndexFunc(s, func(r rune) bool { return r == '\n' || !shown(r) }) < 0 && utf8.ValidString(s) {
 		return s
 	}
 	return strconv.Quote(s)
