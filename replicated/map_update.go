@@ -69,10 +69,12 @@ func (p *pendingSwap) isUnderWay() bool {
 func (p *pendingSwap) await(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
-		return ctx.Err()
 	case <-p.ended:
 	}
-	if !p.isDone {
+	switch {
+	case p.isUnderWay():
+		return ctx.Err()
+	case !p.isDone:
 		return errConflict
 	}
 	return nil

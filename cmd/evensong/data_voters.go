@@ -119,11 +119,10 @@ func dataUpgrade() *cobra.Command {
 		Use:   "upgrade",
 		Short: "Upgrade replicated data to the newest format version",
 		Long: `Upgrade replicated data to the newest data format version, which "evensong status -v" shows as "data
-rules". Daemons raise older data by themselves to the version that the previous release knows, so the command has an
-effect only after a release adds a version.
+rules". Daemons raise older data by themselves to the version that the previous release knows.
 
-All voters must be connected. The data gets the newest version that all connected daemons support. Afterwards you cannot
-downgrade to a release that lacks this version. Programs need no change.
+All voters must be connected, and all connected daemons must know the newest version. Afterwards you cannot go back to
+the previous release. Programs need no change.
 
 ` + reachHelp + `
 

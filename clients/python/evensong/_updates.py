@@ -133,6 +133,8 @@ def _change(request: dict[str, Any]) -> Optional[_Operation]:
             op = _transaction([] if version is None else [_check(request)], [_step(request)])
         else:
             verbs = (_PUT, _SWAP) if do == "put" else (_DELETE, _REMOVE)
+            if version is not None and version >> 63 == 1:  # no entry has it, and that bit marks a chained swap
+                version = 2**63 - 1
             condition = b"" if version is None else _integer("version", ">Q", version)
             value = _raw(request) if do == "put" else b""
             op = _Operation(verbs[version is not None], name, condition + _native_key(key) + value)

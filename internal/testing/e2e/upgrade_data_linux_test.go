@@ -18,8 +18,8 @@ import (
 
 // The previous release continues data of rules 2. Programs of both releases have many callers, one program holds a
 // lock, and etcd's client has a lease. The daemons are replaced one by one until the ring has had all eight mixtures,
-// and has returned to the release. The first new daemon raises the data. No update is lost or doubled, the holder
-// keeps its lock, and tokens grow.
+// and has returned to the release. The first new daemon raises the data. The newest rules wait for the last upgrade and
+// for the operator. No update is lost or doubled, the holder keeps its lock, and tokens grow.
 func rollOldRules(t *testing.T) {
 	t.Parallel()
 	old := previous(t)
@@ -73,6 +73,18 @@ func rollOldRules(t *testing.T) {
 			t.Errorf("step %d: %s logs a raise: %t", step, d.name, said)
 		}
 	}
+	for i, d := range o.daemons {
+		d.stop()
+		d.bin = ""
+		d.start()
+		proceed(data.LiveRules)
+		out, err := o.run(a, "data upgrade --yes")
+		isMixed := i < len(o.daemons)-1
+		if isMixed != (err != nil) || isMixed != strings.Contains(fmt.Sprint(out, err), "runs an older release") {
+			o.fatalf("data upgrade with %d new daemons: %v: %s", i+1, err, out)
+		}
+	}
+	proceed(data.Rules)
 	checkLock()
 	o.add(a, 1)
 }
