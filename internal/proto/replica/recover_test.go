@@ -22,6 +22,8 @@ type ringOf struct {
 
 	passed time.Duration // beside the second that each configuration takes
 
+	hasOlder bool // a daemon of the previous release is a member
+
 	direct bool // the replicas acknowledge writes in datagrams; otherwise in the order, as in a large ring
 
 	clock   func() uint64            // the wall clock of a replica; nil: it follows the configurations
@@ -42,6 +44,9 @@ func (r *ringOf) form(all ...*Machine) {
 	out := make([]Effects, len(all))
 	for i, m := range all {
 		conf := regular(evs.RingID{Seq: r.n, Rep: 1}, procs(names...))
+		if r.hasOlder {
+			conf.Level = evs.LowestLevel
+		}
 		clock := 1000 * r.n
 		if r.clock != nil {
 			clock = r.clock()
@@ -258,6 +263,17 @@ func TestFirstStateDirectory(t *testing.T) {
 	r.form(New(Config{Me: "a", ID: 9}, old), last)
 	if last.State() == StateStarted {
 		t.Error("another daemon of the name votes with an old memory")
+	}
+}
+
+// New data gets only rules that all members know.
+func TestRulesOfNewData(t *testing.T) {
+	for hasOlder, rules := range map[bool]uint64{true: data.LiveRules, false: data.Rules} {
+		r := &ringOf{t: t, hasOlder: hasOlder}
+		r.form(replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3))
+		if got := r.all[0].log.at(1); !slices.Equal(got, firstUpdate(rules)) {
+			t.Errorf("the first update is %x, want rules %d", got, rules)
+		}
 	}
 }
 
