@@ -14,17 +14,16 @@ import (
 	"unicode/utf8"
 )
 
-// Name returns a name unchanged if it is one readable line. Otherwise it returns the name in quotes, with escape
-// sequences of Go.
+// Name returns a name unchanged if it is one readable line without tabs, and does not look like a quoted one. Otherwise
+// it returns the name in quotes, with escape sequences of Go.
 func Name(s string) string {
 	plain := 0 // most names are ASCII, and a loop over their bytes is several times as fast
 	for plain < len(s) && ' ' <= s[plain] && s[plain] <= '~' {
 		plain++
 	}
-	if plain == len(s) {
-		return s
-	}
-	if strings.IndexFunc(s, func(r rune) bool { return r == '\n' || !shown(r) }) < 0 && utf8.ValidString(s) {
+	isReadable := !strings.ContainsFunc(s[plain:], func(r rune) bool { return !unicode.IsPrint(r) })
+	looksQuoted := strings.HasPrefix(s, `"`) && strings.Contains(s, `\`)
+	if isReadable && !looksQuoted && utf8.ValidString(s[plain:]) {
 		return s
 	}
 	return strconv.Quote(s)

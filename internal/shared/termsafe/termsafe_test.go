@@ -63,3 +63,10 @@ func TestEscapedJSON(t *testing.T) {
 		t.Errorf("%s: %q, %v; want %q", b.String(), got, err, want)
 	}
 }
+
+// A tab would break the columns of a list, and two keys must not print alike.
+func TestNamesInLists(t *testing.T) {
+	if Name("a\tb") != `"a\tb"` || Name("a\nb") == Name(`"a\nb"`) || Name(`"a"`) != `"a"` {
+		t.Errorf("the names are %s, %s and %s", Name("a\tb"), Name(`"a\nb"`), Name(`"a"`))
+	}
+}
