@@ -43,7 +43,7 @@ from ._native import (
     _NativeDecoder,
 )
 from ._roamer import _PAUSE, _jitter
-from ._sockets import _context, _dial, _limit_unsent, _opening, _readable, _Secure, _watch
+from ._sockets import _close, _context, _dial, _limit_unsent, _opening, _readable, _Secure, _watch
 from ._terms import _send_with_process
 from ._version import __version__
 
@@ -282,7 +282,7 @@ class _Link:
             with contextlib.suppress(OSError):
                 self._sock.shutdown(socket.SHUT_RDWR)
         self._out.put(b"")
-        self._sock.close()
+        _close(self._sock)
 
 
 class _RedundantError(Error):

@@ -26,6 +26,7 @@ from ._handshake import NULL, Auth, Handshake
 from ._sockets import (
     _CLOSE_TIMEOUT,
     _bare,
+    _close,
     _context,
     _dial,
     _is_cut,
@@ -269,7 +270,7 @@ class Session(_Frames):
             return
         self._closed = True
         self._shut_down()
-        self._sock.close()
+        _close(self._sock)
 
     def _shut_down(self) -> None:
         """Ends the connection, and so wakes receivers, senders, select and the watchdog."""
@@ -455,7 +456,7 @@ class Session(_Frames):
             with contextlib.suppress(Error):
                 self._wait(lambda: False, time.monotonic() + _CLOSE_TIMEOUT)
             self._inbox.fault = why
-            self._sock.close()
+            _close(self._sock)
 
 
 def connect(

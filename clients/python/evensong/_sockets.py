@@ -245,18 +245,42 @@ def _readable(sock: Union[socket.socket, _Secure], timeout: float) -> bool:
         return sock.wait(timeout)
     if not hasattr(select, "poll"):  # Windows
         return bool(select.select([sock], [], [], max(timeout, 0))[0])
-    p = select.poll()
-    p.register(sock, select.POLLIN)
-    return bool(p.poll(max(math.ceil(timeout * 1000), 0)))
+    return _poll(sock, select.POLLIN, max(math.ceil(timeout * 1000), 0))
 
 
 def _writable(sock: socket.socket) -> bool:
     """Reports whether a small frame can be sent without waiting."""
     if not hasattr(select, "poll"):  # Windows
         return bool(select.select([], [sock], [], 0)[1])
+    return _poll(sock, select.POLLOUT, 0)
+
+
+# gevent can abort the process if a socket is closed while another greenlet polls it. So the last poll closes it.
+_polled: list[socket.socket] = []
+_to_close: set[socket.socket] = set()
+
+
+def _poll(sock: socket.socket, event: int, milliseconds: int) -> bool:
     p = select.poll()
-    p.register(sock, select.POLLOUT)
-    return bool(p.poll(0))
+    p.register(sock, event)
+    if type(p).__module__ == "select":  # not gevent's
+        return bool(p.poll(milliseconds))
+    _polled.append(sock)
+    try:
+        return bool(p.poll(milliseconds))
+    finally:
+        _polled.remove(sock)
+        if sock in _to_close:
+            _to_close.remove(sock)
+            _close(sock)
+
+
+def _close(sock: Union[socket.socket, _Secure]) -> None:
+    """Closes a socket that other threads may use. Shut it down first, which ends their waits."""
+    if _bare(sock) in _polled:
+        _to_close.add(_bare(sock))
+    else:
+        sock.close()
 
 
 def _bare(sock: Union[socket.socket, _Secure]) -> socket.socket:

@@ -5,6 +5,7 @@ from gevent import monkey
 
 monkey.patch_all()
 
+import contextlib  # noqa: E402
 import gc  # noqa: E402
 import os  # noqa: E402
 import sys  # noqa: E402
@@ -12,6 +13,7 @@ import time  # noqa: E402
 import traceback  # noqa: E402
 
 import evensong  # noqa: E402
+import gevent  # noqa: E402
 import greenlet  # noqa: E402
 
 
@@ -20,6 +22,16 @@ def running():
     calls = [call for frame in frames for call in traceback.extract_stack(frame)]
     return sorted({call.name for call in calls if call.filename.startswith(os.path.dirname(evensong.__file__))})
 
+
+def receive(session):
+    with contextlib.suppress(evensong.Error):
+        session.receive(timeout=20)
+
+
+# One greenlet closes a session just after another one has begun to poll it.
+closed = evensong.connect(sys.argv[1])
+gevent.joinall([gevent.spawn(receive, closed), gevent.spawn(closed.kill)], raise_error=True)
+assert closed._sock.fileno() == -1
 
 evensong._session._TICK = 0.05
 searching = evensong.AsyncSpace("unix:" + sys.argv[2])  # no daemon listens there
