@@ -217,8 +217,8 @@ func (s *State) delete(o *object, key []byte, p btree.Place, old *btree.Entry) {
 	s.changed(o, key, nil, s.at)
 }
 
-// retire does all for the delete of an entry, except for removing it from its leaf. The history copies a value of
-// up to copied bytes. A longer one stays in its leaf.
+// retire prepares the delete of an entry, which the caller then removes from its leaf. The history copies the value if
+// its length is at most copied. Otherwise the history shares the leaf's memory.
 func (s *State) retire(o *object, old *btree.Entry, source btree.Ref, copied int) {
 	s.growObject(o, -o.sizeOf(old))
 	s.untrack(o, old)

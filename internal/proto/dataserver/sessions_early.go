@@ -62,8 +62,8 @@ func changesRoster(list []data.Change) bool {
 	return false
 }
 
-// isOutPassable reports whether an EarlyKept may overtake the frames in conn.out. The node does not know where
-// the frames in a longer out end.
+// isOutPassable reports whether an EarlyKept may overtake the frames in conn.out. A buffer that exceeds
+// one fragment is a barrier, because the node does not know where its frames end.
 func (conn *connection) isOutPassable() bool {
 	if conn.hasBarrier || len(conn.leased) == 0 || len(conn.out) > frame.NativeFragment {
 		return false

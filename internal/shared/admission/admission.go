@@ -86,7 +86,7 @@ type Gate[T any] struct {
 	last      sample
 	slowUntil time.Time // until then startBytes does not apply, because a recent answer was slow
 	refusedAt time.Time // when a call last had to wait
-	freeAt    time.Time // when a call was last answered during whose flight no call had to wait
+	freeAt    time.Time // the time of the last answer to a call that kept no other call waiting
 
 	heardAt time.Time     // when the last answer came, or when a call was sent after an idle time
 	gap     time.Duration // the longest recent time without an answer
