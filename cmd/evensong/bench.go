@@ -333,7 +333,7 @@ members have finished.
 	f.StringVar(&role, "role", "all", "`ROLE` of this program: all, load or measure")
 	f.IntVar(&c.Measuring, "measuring", 1, "with --role load: stop when `N` measuring members have finished")
 	f.BoolVar(&c.Flush, "flush", false, "use view synchrony: all members must agree (flush) before each new view")
-	f.BoolVar(&noPause, "no-pause", false, "do not pause between changes (default pause: "+timing.DefaultPause.String()+")")
+	f.BoolVar(&noPause, "no-pause", false, "do not pause for "+timing.DefaultPause.String()+" between changes")
 	f.BoolVar(&raw, "raw", false, "print the latency of each join and leave in ms, without statistics")
 	bindCheckedOutput(cmd, &output)
 	completeNoFiles(cmd, "server", "group", "size", "count", "measuring")

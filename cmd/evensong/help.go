@@ -25,7 +25,8 @@ func newHelpCommand() *cobra.Command {
 		Use:   "help [COMMAND | TOPIC]",
 		Short: "Show the help of a command, or a page of the manual",
 		Long: `Show the help of a command, or a page of the manual. Without an argument, list the commands and the
-topics. The topic "index" describes all pages.
+topics. The topic "index" describes all pages. They are in Markdown, and the target of a link, such as limits.md, is
+a topic, too.
 
 On a terminal, a long page opens in $PAGER, or in less if PAGER is not set. PAGER=cat prints it.`,
 		Example: `  evensong help
@@ -47,7 +48,7 @@ func runHelp(cmd *cobra.Command, args []string) error {
 		if i > 0 {
 			return usage(fmt.Errorf("%w\nTry \"%s --help\"", knownCommand(about, []string{word}), about.CommandPath()))
 		}
-		name := strings.TrimSuffix(strings.ToLower(word), ".md")
+		name := cmp.Or(manual.TopicOf(word), strings.ToLower(word))
 		topics := manual.Topics()
 		at := slices.IndexFunc(topics, func(t manual.Topic) bool { return t.Name == name })
 		switch {
@@ -102,11 +103,9 @@ func completeHelp(cmd *cobra.Command, args []string, _ string) (names []string, 
 
 // show prints a page of the manual. On a terminal that is lower than the page, the user's pager shows it.
 func show(w io.Writer, t manual.Topic) error {
-	columns, rows := terminalSize(w)
-	text := t.Render(columns, colorful(w))
-	if rows > 0 && strings.Count(text, "\n") >= rows {
+	if _, rows := terminalSize(w); rows > 0 && strings.Count(t.Text, "\n") >= rows {
 		if pager := pagerCommand(); pager != nil {
-			pager.Stdin, pager.Stdout, pager.Stderr = strings.NewReader(text), w, os.Stderr
+			pager.Stdin, pager.Stdout, pager.Stderr = strings.NewReader(t.Text), w, os.Stderr
 			if pager.Start() == nil {
 				signal.Ignore(os.Interrupt) // Ctrl-C is a command of the pager
 				defer signal.Reset(os.Interrupt)
@@ -115,7 +114,7 @@ func show(w io.Writer, t manual.Topic) error {
 			}
 		}
 	}
-	_, err := io.WriteString(w, text)
+	_, err := io.WriteString(w, t.Text)
 	return err
 }
 
@@ -132,10 +131,7 @@ func pagerCommand() *exec.Cmd {
 	if err != nil {
 		return nil
 	}
-	pager := exec.Command(path, words[1:]...)
-	// Without these options less shows the escape sequences of headings as text.
-	pager.Env = append(os.Environ(), "LESS="+cmp.Or(os.Getenv("LESS"), "FRX"))
-	return pager
+	return exec.Command(path, words[1:]...)
 }
 
 const (

@@ -24,7 +24,7 @@ func TestHelpTopics(t *testing.T) {
 			t.Errorf("topic %s is not in the list or not completed", topic.Name)
 		}
 		code, page, stderr := evensong("help", topic.Name)
-		if code != 0 || stderr != "" || !strings.HasPrefix(page, topic.Title+"\n") {
+		if code != 0 || stderr != "" || !strings.HasPrefix(page, "# "+topic.Title+"\n") {
 			t.Errorf("help %s: %d %s%.80s", topic.Name, code, stderr, page)
 		}
 	}

@@ -23,7 +23,7 @@ func TestManPages(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	request := regexp.MustCompile(`^\.(TH|SH|SS|TP|B|PP|nf|fi|br)( |$)`)
+	request := regexp.MustCompile(`^\.(TH|SH|in|nf|fi)( |$)`)
 	pages := manPages(newRootCommand())
 	for name, page := range pages {
 		for line := range strings.SplitSeq(page, "\n") {
@@ -33,7 +33,7 @@ func TestManPages(t *testing.T) {
 		}
 	}
 	for _, s := range config.Settings() {
-		if !strings.Contains(pages["evensong.conf.5"], "\n.B \""+s.Directive+"\"\n") && s.Directive != "" {
+		if !strings.Contains(pages["evensong.conf.5"], "\n  "+s.Directive+"\n") && s.Directive != "" {
 			t.Errorf("evensong.conf(5) lacks %s", s.Directive)
 		}
 	}

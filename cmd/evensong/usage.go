@@ -7,12 +7,12 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"evensong/internal/cli"
 	"evensong/internal/cli/manual"
 )
 
@@ -80,6 +80,11 @@ func flagGroupsOf(cmd *cobra.Command) (groups []flagGroup) {
 // writeHelp writes the help of a command, wrapped to the width of the terminal.
 func writeHelp(w io.Writer, cmd *cobra.Command) error {
 	width, _ := terminalSize(w)
+	_, err := io.WriteString(w, helpText(cmd, width))
+	return err
+}
+
+func helpText(cmd *cobra.Command, width int) string {
 	var b strings.Builder
 	about, details, _ := strings.Cut(cmd.Long, "\n\n")
 	if about == "" {
@@ -106,8 +111,7 @@ func writeHelp(w io.Writer, cmd *cobra.Command) error {
 	} else if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&b, "\n\"%s COMMAND --help\" explains a command.\n", cmd.CommandPath())
 	}
-	_, err := io.WriteString(w, b.String())
-	return err
+	return b.String()
 }
 
 // writeTopics lists the pages of the manual by purpose, as its index does.
@@ -154,108 +158,41 @@ func writeCommands(b *strings.Builder, cmd *cobra.Command, width int) {
 	}
 }
 
-// flagSection is a heading in the help of a command, with its flags.
-type flagSection struct {
-	title string
-	flags []*pflag.Flag
-}
-
-// flagSections returns the flags of a command by purpose, its own flags first. inServe is set if the command also
-// accepts the flags of "evensong serve", which are left out.
-func flagSections(cmd *cobra.Command) (sections []flagSection, inServe bool) {
+// writeFlags lists the flags by purpose, the command's own flags first.
+func writeFlags(b *strings.Builder, cmd *cobra.Command, width int) {
 	groups := flagGroupsOf(cmd)
-	rest := map[string]*pflag.Flag{}
 	own := flagGroup{title: "Flags"}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if f.Hidden {
-			return
-		}
-		rest[f.Name] = f
-		common := slices.ContainsFunc(groups, func(g flagGroup) bool { return slices.Contains(g.flags, f.Name) })
-		if !common && f.Name != "help" {
+		if !slices.ContainsFunc(groups, func(g flagGroup) bool { return slices.Contains(g.flags, f.Name) }) {
 			own.flags = append(own.flags, f.Name)
 		}
 	})
-	own.flags = append(own.flags, "help")
-	if inServe = cmd.Flags().Lookup("cluster") != nil && cmd.Name() != "serve"; inServe {
+	inServe := cmd.Flags().Lookup("cluster") != nil && cmd.Name() != "serve"
+	if inServe {
 		groups = nil
 	}
+	var listed []string // a flag can be in two groups
 	for _, g := range slices.Concat([]flagGroup{own}, groups) {
-		s := flagSection{title: g.title}
+		var set pflag.FlagSet
 		for _, name := range g.flags {
-			if f := rest[name]; f != nil {
-				s.flags = append(s.flags, f)
-				delete(rest, name)
+			if f := cmd.Flags().Lookup(name); f != nil && !slices.Contains(listed, name) {
+				set.AddFlag(f)
+				listed = append(listed, name)
 			}
 		}
-		if len(s.flags) > 0 {
-			sections = append(sections, s)
+		if set.HasAvailableFlags() {
+			fmt.Fprintf(b, "\n%s:\n%s", g.title, set.FlagUsagesWrapped(width))
 		}
-	}
-	return sections, inServe
-}
-
-// writeFlags lists the flags by purpose.
-func writeFlags(b *strings.Builder, cmd *cobra.Command, width int) {
-	longest := 0
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		if !f.Hidden {
-			longest = max(longest, utf8.RuneCountInString(flagRow(f)[0]))
-		}
-	})
-	sections, inServe := flagSections(cmd)
-	for _, s := range sections {
-		var rows [][2]string
-		for _, f := range s.flags {
-			rows = append(rows, flagRow(f))
-		}
-		fmt.Fprintf(b, "\n%s:\n", s.title)
-		writeRows(b, rows, longest, width)
 	}
 	if inServe {
-		fmt.Fprintf(b, "\n%s", reflow("The command also accepts all flags of \"evensong serve\".", width))
+		b.WriteString("\nThe command also accepts all flags of \"evensong serve\".\n")
 	}
 }
 
-// flagRow returns the two columns for a flag: its name and value, and its description.
-func flagRow(f *pflag.Flag) [2]string {
-	value, text := pflag.UnquoteUsage(f)
-	text = strings.TrimPrefix(text, value+": ") // it is in the left column already
-	left := "    --" + f.Name
-	if f.Shorthand != "" {
-		left = "-" + f.Shorthand + ", --" + f.Name
-	}
-	if value != "" {
-		left += " " + value
-	}
-	initial := strings.Trim(f.DefValue, "[]")
-	if !slices.Contains([]string{"", "0", "0s", "false"}, initial) && !strings.Contains(text, "(default") {
-		if d, err := time.ParseDuration(initial); err == nil {
-			initial = shortDuration(d)
-		}
-		text += " (default: " + initial + ")"
-	}
-	return [2]string{left, text}
-}
-
-// mostLeft is the maximum width of the left column. Longer entries get a line of their own.
-const mostLeft = 26
-
-// writeRows writes two columns. longest is the width of the longest entry on the left.
-func writeRows(b *strings.Builder, rows [][2]string, longest, width int) {
-	left := min(longest, mostLeft)
-	indent := strings.Repeat(" ", 2+left+2)
+// writeRows writes two columns. left is the width of the first one.
+func writeRows(b *strings.Builder, rows [][2]string, left, width int) {
 	for _, row := range rows {
-		lines := manual.Wrap(row[1], max(width-len(indent), 30))
-		if n := utf8.RuneCountInString(row[0]); n > left || len(lines) == 0 {
-			fmt.Fprintf(b, "  %s\n", row[0])
-		} else {
-			fmt.Fprintf(b, "  %s%s%s\n", row[0], strings.Repeat(" ", left-n+2), lines[0])
-			lines = lines[1:]
-		}
-		for _, line := range lines {
-			b.WriteString(indent + line + "\n")
-		}
+		b.WriteString(reflow(fmt.Sprintf("  %-*s  %s", left, row[0], row[1]), width))
 	}
 }
 
@@ -265,8 +202,8 @@ func reflow(text string, width int) string {
 	var b strings.Builder
 	var paragraph []string
 	flush := func() {
-		for _, line := range manual.Wrap(strings.Join(paragraph, " "), width) {
-			b.WriteString(line + "\n")
+		if paragraph != nil {
+			b.WriteString(strings.Join(cli.Wrap(strings.Join(paragraph, " "), width), "\n") + "\n")
 		}
 		paragraph = nil
 	}
@@ -285,14 +222,8 @@ func reflow(text string, width int) string {
 			b.WriteString(line + "\n")
 			continue
 		}
-		for i, part := range manual.Wrap(line[indent:], width-indent) {
-			if i == 0 {
-				part = line[:indent] + part
-			} else {
-				part = strings.Repeat(" ", indent) + part
-			}
-			b.WriteString(part + "\n")
-		}
+		parts := cli.Wrap(line[indent:], width-indent)
+		b.WriteString(line[:indent] + strings.Join(parts, "\n"+strings.Repeat(" ", indent)) + "\n")
 	}
 	flush()
 	return b.String()

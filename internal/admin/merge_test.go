@@ -4,6 +4,7 @@ package admin
 
 import (
 	"encoding/json"
+	"strings"
 	"testing"
 
 	"evensong/internal/admin/api"
@@ -12,11 +13,12 @@ import (
 // TestMergeMetrics: each family appears once, with the samples of all daemons.
 func TestMergeMetrics(t *testing.T) {
 	text := func(s string) json.RawMessage { b, _ := json.Marshal(s); return b }
-	got := string(MergeMetrics([]Answer{
+	var got strings.Builder
+	err := MergeMetrics(&got, []Answer{
 		{Name: "a", Answer: text("# HELP x about x\n# TYPE x counter\nx{to=\"all\"} 1\nx{to=\"one\"} 2\n# HELP y about y\n# TYPE y gauge\ny 3\n")},
 		{Name: "b", Answer: text("# HELP x about x\n# TYPE x counter\nx{to=\"all\"} 4\n")},
 		{Name: "c", Error: &api.Error{Text: "gone"}},
-	}))
+	})
 	const want = `# HELP evensong_up 1 if the daemon has answered.
 # TYPE evensong_up gauge
 evensong_up{daemon="a"} 1
@@ -31,7 +33,7 @@ x{daemon="b",to="all"} 4
 # TYPE y gauge
 y{daemon="a"} 3
 `
-	if got != want {
-		t.Errorf("got\n%s\nwant\n%s", got, want)
+	if err != nil || got.String() != want {
+		t.Errorf("%v, got\n%s\nwant\n%s", err, &got, want)
 	}
 }

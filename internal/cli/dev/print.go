@@ -11,7 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"evensong/internal/cli/manual"
+	"evensong/internal/cli"
 )
 
 // Screen is a terminal that passes on single keys.
@@ -114,7 +114,7 @@ func wrap(text string, width int) (lines []string) {
 	if width < 20 || strings.TrimSpace(text) == "" {
 		return []string{text}
 	}
-	return manual.Wrap(text, width)
+	return cli.Wrap(text, width)
 }
 
 func (p *printer) write(text string) {

@@ -4,6 +4,7 @@ package manual
 
 import (
 	"path"
+	"regexp"
 	"strings"
 
 	"evensong/docs"
@@ -45,12 +46,14 @@ func Lookup(term string) (topics []string) {
 	return topics
 }
 
-func indexText() string { return newTopic(Index, docs.Pages, indexFile).text }
+func indexText() string { return newTopic(Index, docs.Pages, indexFile).Text }
+
+var link = regexp.MustCompile(`\]\(([^)]+)\)`)
 
 // linkedTopics returns the topics that a text links to.
 func linkedTopics(text string) (topics []string) {
-	for _, mark := range inline.FindAllStringSubmatch(text, -1) {
-		if name := topicOf(mark[inline.SubexpIndex("to")]); name != "" {
+	for _, mark := range link.FindAllStringSubmatch(text, -1) {
+		if name := TopicOf(mark[1]); name != "" {
 			topics = append(topics, name)
 		}
 	}
@@ -61,8 +64,9 @@ func linkedTopics(text string) (topics []string) {
 var topicFiles = strings.NewReplacer("../../docs/", "", "../clients/c/README.md", "client-c.md",
 	"../clients/python/README.md", "client-python.md")
 
-// topicOf returns the topic that shows a linked file, or "" if the file is only in the source.
-func topicOf(file string) string {
+// TopicOf returns the topic that shows the target of a link, or "" if the file is only in the source.
+func TopicOf(target string) string {
+	file, _, _ := strings.Cut(target, "#")
 	file = topicFiles.Replace(path.Clean(file))
 	if file == indexFile {
 		return Index

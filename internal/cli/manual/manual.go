@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Package manual prints the manual's pages, which are in Markdown, as text for a terminal.
+// Package manual lists the manual's pages, which are in Markdown, for "evensong help".
 package manual
 
 import (
 	"cmp"
 	"embed"
 	"io/fs"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -18,7 +19,7 @@ import (
 type Topic struct {
 	Name  string // the file's name without .md
 	Title string // the page's first heading
-	text  string
+	Text  string // without comments, which are for the page's test
 }
 
 // Topics are the pages of the manual, in alphabetical order.
@@ -32,19 +33,21 @@ func Topics() []Topic {
 		newTopic("client-python", clients.Pages, "python/README.md"),
 	}
 	for _, name := range names {
-		topics = append(topics, newTopic(topicOf(name), docs.Pages, name))
+		topics = append(topics, newTopic(TopicOf(name), docs.Pages, name))
 	}
 	slices.SortFunc(topics, func(a, b Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return topics
 }
+
+var comment = regexp.MustCompile(`(?s) *<!--.*?-->\n*`)
 
 func newTopic(name string, pages embed.FS, file string) Topic {
 	data, err := pages.ReadFile(file)
 	if err != nil {
 		panic(err) // the file is part of the program
 	}
-	t := Topic{Name: name, text: string(data)}
-	for line := range strings.Lines(t.text) {
+	t := Topic{Name: name, Text: comment.ReplaceAllString(string(data), "")}
+	for line := range strings.Lines(t.Text) {
 		if title, ok := strings.CutPrefix(line, "# "); ok {
 			t.Title = strings.TrimSpace(title)
 			break
@@ -52,6 +55,3 @@ func newTopic(name string, pages embed.FS, file string) Topic {
 	}
 	return t
 }
-
-// Render returns the page as text of at most width columns. With styled, escape sequences mark headings and emphasis.
-func (t Topic) Render(width int, styled bool) string { return Render(t.text, width, styled) }

@@ -317,7 +317,7 @@ func Metrics(ctx context.Context, r Reach, w io.Writer) error {
 	if err != nil {
 		return exit(err)
 	}
-	if _, err := w.Write(admin.MergeMetrics(all)); err != nil {
+	if err := admin.MergeMetrics(w, all); err != nil {
 		return err
 	}
 	var errs []error

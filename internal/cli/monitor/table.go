@@ -11,10 +11,10 @@ import (
 	"strings"
 	"text/tabwriter"
 	"time"
-	"unicode/utf8"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
+	"evensong/internal/cli"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -168,22 +168,14 @@ func age(d api.Duration) string {
 // line. All lines are indented as the text is.
 func fold(text string, most int) (lines []string) {
 	indent := text[:len(text)-len(strings.TrimLeft(text, " "))]
-	line := indent
-	for word := range strings.FieldsSeq(text) {
-		if line != indent && utf8.RuneCountInString(line)+1+utf8.RuneCountInString(word) > most {
-			lines, line = append(lines, line), indent
+	room := max(most-len(indent), 1)
+	for _, line := range cli.Wrap(text, room) {
+		for rest := []rune(line); len(rest) > room; rest = rest[room:] {
+			lines, line = append(lines, indent+string(rest[:room])), string(rest[room:])
 		}
-		if line != indent {
-			line += " "
-		}
-		for room := most - utf8.RuneCountInString(line); room > 0 && utf8.RuneCountInString(word) > room; {
-			at := len(string([]rune(word)[:room]))
-			lines, line, word = append(lines, line+word[:at]), indent, word[at:]
-			room = most - len(indent)
-		}
-		line += word
+		lines = append(lines, indent+line)
 	}
-	return append(lines, line)
+	return lines
 }
 
 // writeFolded writes a paragraph. Its further lines are indented.

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/hbollon/go-edlib"
 )
 
 // ExitStatus is the exit status of a command that stops because of its configuration.
@@ -155,11 +157,12 @@ func Suggest(word string, candidates []string) string {
 	best, bestCost := "", min(len(word)/3+1, len(word)/2) // at least half of the word must be right
 	lower := strings.ToLower(word)
 	if len(lower) > 64 {
-		return "" // longer than any keyword; the table below would only cost time
+		return "" // longer than any keyword; a comparison would only cost time
 	}
 	var begin []string
 	for _, c := range candidates {
-		if cost := editDistance(lower, strings.ToLower(c)); cost < len(lower) && (cost < bestCost || cost == bestCost && best == "") {
+		cost := edlib.OSADamerauLevenshteinDistance(lower, strings.ToLower(c))
+		if cost < len(lower) && (cost < bestCost || cost == bestCost && best == "") {
 			best, bestCost = c, cost
 		}
 		if len(lower) >= minBeginning && strings.HasPrefix(strings.ToLower(c), lower) {
@@ -182,27 +185,4 @@ func didYouMean(word string, candidates []string, fallback string) string {
 		return fmt.Sprintf("did you mean %s? Case matters", s)
 	}
 	return fmt.Sprintf("did you mean %s?", s)
-}
-
-// editDistance counts the insertions, deletions, replacements and swaps of neighbors that turn a into b.
-func editDistance(a, b string) int {
-	before, prev, cur := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
-	for j := range prev {
-		prev[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		cur[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			cur[j] = min(prev[j]+1, cur[j-1]+1, prev[j-1]+cost)
-			if i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1] {
-				cur[j] = min(cur[j], before[j-2]+1)
-			}
-		}
-		before, prev, cur = prev, cur, before
-	}
-	return prev[len(b)]
 }

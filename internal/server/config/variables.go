@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/hbollon/go-edlib"
 )
 
 // guardFlags are the settings without which the daemon lets more clients or daemons in.
@@ -31,7 +33,8 @@ func (c *Config) MisspeltVariables(environ []string) (problems Problems) {
 		for _, s := range settings {
 			a, b := letters(name), letters(s.Variable())
 			ending := len(a)+len(b) > 2*len(letters(EnvPrefix))+14 && max(len(a), len(b))-min(len(a), len(b)) <= 2 && (strings.HasPrefix(a, b) || strings.HasPrefix(b, a))
-			letter := len(b) > len(letters(EnvPrefix))+5 && len(a) <= len(b)+1 && editDistance(a, b) == 1
+			letter := len(b) > len(letters(EnvPrefix))+5 && len(a) <= len(b)+1 &&
+				edlib.OSADamerauLevenshteinDistance(a, b) == 1
 			isGuard := slices.Contains(guardFlags, s.Flag)
 			isDirective := isGuard && a == letters(EnvPrefix)+strings.ToUpper(s.key())
 			if a != b && !ending && !letter && !isDirective {
