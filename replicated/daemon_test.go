@@ -5,6 +5,8 @@ package replicated_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net"
 	"net/netip"
 	"path/filepath"
 	"sync"
@@ -12,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcluster"
@@ -57,8 +60,16 @@ func TestDaemonLeaves(t *testing.T) {
 	var work sync.WaitGroup
 	stop := make(chan struct{})
 	var spaces []*replicated.Space
+	var dials [4]atomic.Int64 // of each program, at its first daemon
 	for i := range updates {
-		s, err := replicated.Open(ctx, daemons[i%3].ListenAddrs()[0].String(), "")
+		first := daemons[i%3].ListenAddrs()[0].String()
+		dial := client.WithDialFunc(func(ctx context.Context, network, address string) (net.Conn, error) {
+			if address == first {
+				dials[i].Add(1)
+			}
+			return new(net.Dialer).DialContext(ctx, network, address)
+		})
+		s, err := replicated.Open(ctx, first, "", replicated.WithClient(dial, client.WithName(fmt.Sprint("p", i))))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -105,8 +116,14 @@ func TestDaemonLeaves(t *testing.T) {
 	}
 	daemons[1].Close()
 	testwait.Until(t, func() bool { return !spaces[0].Status().Majority }, "the loss of the majority")
+	dials[0].Store(0)
+	began := time.Now()
 	if _, err := spaces[0].Counter("n").Add(ctx, 1); !errors.Is(err, replicated.ErrNoMajority) {
 		t.Error(err)
+	}
+	// The daemon logs each attempt, because the program's own session has the name.
+	if n, took := dials[0].Load(), time.Since(began); n > 2+int64(took/time.Second) {
+		t.Errorf("the program has dialed its own daemon %d times in %v", n, took)
 	}
 }
 

@@ -176,7 +176,10 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 	})
 	var err error
 	c.conn, err = client.Dial(ctx, address, append(slices.Clip(s.dialOptions), start)...)
-	if err != nil {
+	switch {
+	case p.majority && errors.Is(err, client.ErrNotUnique) && s.isAnsweringAt(address):
+		return nil, errRedundant // the present session has the name
+	case err != nil:
 		return nil, err
 	}
 	isExpected := s.isExpected(c)
@@ -197,6 +200,13 @@ func (s *Space) dial(ctx context.Context, address string, p plan) (*candidate, e
 		return nil, errRedundant
 	}
 	return nil, errNoBetter
+}
+
+// isAnsweringAt reports whether the present session has an address, and gets answers.
+func (s *Space) isAnsweringAt(address string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return address == s.route.here && !s.isUnresponsive()
 }
 
 // isExpected reports whether a candidate has a given address, or the name of the cluster that has announced its

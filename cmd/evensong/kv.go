@@ -295,7 +295,7 @@ split there.`,
 			case prefix:
 				return s.DeletePrefix(ctx, f.space, args[0], f.out(cmd))
 			case machine:
-				return s.DeleteMachine(ctx, f.space, args[0])
+				return s.DeleteMachine(ctx, f.space, args[0], f.out(cmd))
 			}
 			f.hint(ctx, s, cmd, "delete", args[0])
 			r := kv.Name(f.space, args[0])

@@ -195,6 +195,8 @@ func TestRequests(t *testing.T) {
 		{"GET", "/v1/groups?limit=1001", "", 400, api.CodeInvalid},
 		{"GET", "/v1/groups?limit=x", "", 400, api.CodeInvalid},
 		{"GET", "/v1/groups/a%2Fb", "", 200, ""},
+		{"GET", "/v1/groups/%2E%2E", "", 200, ""},
+		{"GET", "/v1/groups/?name=..", "", 200, ""},
 		{"GET", "/v1/sessions?after=-1", "", 400, api.CodeInvalid},
 		{"POST", "/v1/session/x/close", "", 400, api.CodeInvalid},
 		{"POST", "/v1/drain", `{"deadline_seconds": -2}`, 400, api.CodeInvalid},

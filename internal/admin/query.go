@@ -18,6 +18,7 @@ var parameters = map[string][]string{
 	"/v1/all/events": {"about", "after", "group", "limit"},
 	"/v1/events":     {"about", "after", "group", "limit"},
 	"/v1/groups":     {"after", "limit"},
+	"/v1/groups/{$}": {"name"},
 	"/v1/sessions":   {"after", "limit"},
 	"/v1/spaces":     {"after", "limit"},
 	dataPath: {
@@ -33,6 +34,9 @@ func checkQuery(r *http.Request) *api.Error {
 		if strings.HasPrefix(r.URL.Path, path) {
 			known = names
 		}
+	}
+	if names, ok := parameters[r.Pattern]; ok {
+		known = names
 	}
 	passedOn := strings.HasPrefix(r.URL.Path, "/v1/all/") || strings.HasPrefix(r.URL.Path, "/v1/daemons/")
 	if known == nil && (passedOn || !strings.HasPrefix(r.Pattern, "/v1/")) {

@@ -128,15 +128,12 @@ func (c *cluster) pause(i int) error {
 	if c.condition(i) != running {
 		return fmt.Errorf("daemon %s does not run; start it first", names[i])
 	}
-	h, held, release := c.host(i), make(chan struct{}), make(chan struct{})
-	go func() { _ = h.Do(context.Background(), func(time.Duration) { close(held); <-release }) }()
-	select {
-	case <-held:
-	case <-h.Done():
+	resume, err := c.host(i).Pause()
+	if err != nil {
 		return fmt.Errorf("daemon %s has just stopped", names[i])
 	}
 	c.mu.Lock()
-	c.seats[i].resume = sync.OnceFunc(func() { close(release) })
+	c.seats[i].resume = resume
 	c.mu.Unlock()
 	c.news.ring()
 	return nil

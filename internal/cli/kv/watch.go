@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -133,8 +134,9 @@ func OpenSpace(ctx context.Context, o cli.Options, name string, more ...replicat
 	return s, nil
 }
 
-// DeleteMachine deletes a state machine.
-func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
+// DeleteMachine deletes a state machine. A missing one is no error, so that a script can repeat the command.
+func (s *Session) DeleteMachine(ctx context.Context, space, name string, o Output) error {
+	all, listErr := s.entries(ctx, datajson.Request{Space: space}) // the rules may forbid it
 	sp, err := OpenSpace(ctx, s.o, space)
 	if err != nil {
 		return err
@@ -142,6 +144,9 @@ func (s *Session) DeleteMachine(ctx context.Context, space, name string) error {
 	defer sp.Close()
 	switch err = sp.DeleteMachine(ctx, name); {
 	case err == nil:
+		if listErr == nil && !slices.ContainsFunc(all, func(e datajson.Entry) bool { return e.Map == name }) {
+			o.note(fmt.Sprintf("nothing was deleted, because the space %q has no state machine %q", space, name))
+		}
 		return nil
 	case errors.Is(err, replicated.ErrUnknown):
 		return cli.Exit(cli.ExitUnknown, err)

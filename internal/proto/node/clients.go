@@ -421,6 +421,9 @@ func (m *Machine) close(now time.Duration, c *conn, why session.Reason, fx *Effe
 		topic = evs.TopicEvicted
 	}
 	attrs := []evs.Attr{{Key: "session", Value: name}, {Key: "reason", Value: sentence}}
+	if why == session.ReasonNotUnique { // it has no name, so tell the one that it wanted
+		attrs[0].Value = frame.PrivateName(c.session.Info().User, m.cfg.Me.Name)
+	}
 	if !c.open {
 		attrs = append(attrs, peerAttr(c))
 	}

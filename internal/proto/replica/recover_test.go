@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -142,6 +143,19 @@ func started(t *testing.T, want uint64, all ...*Machine) {
 		if m.State() != StateStarted || m.Committed() != update.Position(want) {
 			t.Errorf("%s is %v with %d entries committed, want %d", m.cfg.Me, m.State(), m.Committed(), want)
 		}
+	}
+}
+
+// TestRemovalBesideAbsentVoter: the refusal names the voter that the operator must start or remove first.
+func TestRemovalBesideAbsentVoter(t *testing.T) {
+	r := &ringOf{t: t}
+	a, b, c := replicaOf("a", 1), replicaOf("b", 2), replicaOf("c", 3)
+	r.form(a, b, c)
+	r.update(a)
+	r.form(a, b)
+	if err := a.RemoveVoter("b", &Effects{}); !errors.Is(err, ErrNoMajority) ||
+		!strings.Contains(err.Error(), "c is not connected; start it, or remove it first") {
+		t.Error(err)
 	}
 }
 

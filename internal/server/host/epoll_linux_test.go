@@ -135,6 +135,22 @@ func TestTimersAreNotEarly(t *testing.T) {
 	}
 }
 
+// TestPauseIsAStall: the explanation of a change must blame a pause on the daemon, and not on the network.
+func TestPauseIsAStall(t *testing.T) {
+	h := start(t, local(LoopEpoll), &echo{})
+	resume, err := h.Pause()
+	if err != nil {
+		t.Fatal(err)
+	}
+	const pause = 50 * time.Millisecond
+	time.Sleep(pause)
+	resume()
+	do(t, h, func() {})
+	if longest := h.Stats().LongestStall(); longest < pause {
+		t.Errorf("the longest stall took %v", longest)
+	}
+}
+
 // TestQueuedWorkIsNoStall: an idle loop that does not sleep because work is queued has not overslept.
 func TestQueuedWorkIsNoStall(t *testing.T) {
 	h := start(t, local(LoopEpoll), &echo{})

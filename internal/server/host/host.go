@@ -57,6 +57,23 @@ type Host struct {
 	err error // readable once done is closed
 }
 
+// Pause stops the loop until the call of resume, as if the process got no CPU time. It is for demonstrations.
+func (h *Host) Pause() (resume func(), err error) {
+	held, release := make(chan struct{}), make(chan struct{})
+	h.mail.post(func() {
+		began := time.Now()
+		close(held)
+		<-release
+		h.core.dog.overslept(time.Since(began))
+	})
+	select {
+	case <-held:
+		return sync.OnceFunc(func() { close(release) }), nil
+	case <-h.over:
+		return nil, net.ErrClosed
+	}
+}
+
 // Do runs f in the loop, where f may read the machine, and waits for it. It fails if ctx or the host ends before f
 // runs. After Do has returned, f does not run, so the caller may use the variables that f writes.
 func (h *Host) Do(ctx context.Context, f func(now time.Duration)) error {
