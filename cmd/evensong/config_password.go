@@ -52,9 +52,9 @@ func readPassword(in io.Reader, prompts io.Writer) (string, error) {
 	file, isFile := in.(*os.File)
 	if !isFile || !term.IsTerminal(int(file.Fd())) {
 		text, err := io.ReadAll(io.LimitReader(textfile.NewReader(in), 4096))
-		if !utf8.Valid(text) {
-			fmt.Fprintf(prompts, "warning: the password is %s, so clients must send the same bytes; otherwise %s\n",
-				textfile.NotUTF8, textfile.SaveAsUTF8)
+		if err == nil && !utf8.Valid(text) {
+			fmt.Fprintf(prompts, "warning: the password is not UTF-8, so clients must send the same bytes; "+
+				"otherwise %s\n", textfile.SaveAsUTF8)
 		}
 		return strings.TrimRight(string(text), "\r\n"), err
 	}

@@ -19,7 +19,11 @@ func TestSavedPasswords(t *testing.T) {
 	}
 	var said strings.Builder
 	got, _ := readPassword(strings.NewReader("K\xf6ln\n"), &said)
-	if got != "K\xf6ln" || !strings.Contains(said.String(), "Latin-1") {
+	if got != "K\xf6ln" || !strings.Contains(said.String(), "not UTF-8") {
 		t.Errorf("Latin-1: %q, %q", got, &said)
+	}
+	got, err := readPassword(strings.NewReader("\xff\xfea\x00\x00\xd8b\x00"), &said)
+	if err == nil {
+		t.Errorf("invalid UTF-16: %q", got)
 	}
 }

@@ -215,7 +215,7 @@ with get. The map "keys" of the space "etcd" belongs to etcd's clients, and gets
 
 With --ttl, the daemons delete the key after that time: never early, and up to about 1 s late. Time without a
 quorum does not count. Another put with --ttl renews the key, and any other put makes it permanent.`,
-		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice\n"+
+		"  evensong kv put limits/eu '{\"PerSecond\":100}'\n  evensong kv put names/boss Ada\n  evensong kv put --raw files/logo - <logo.png\n  evensong kv put --if-version 0 owners/report alice\n"+
 			"  evensong kv put --ttl 30s online/web1 true",
 		keyArg(2, 2), func(ctx context.Context, s *kv.Session, f *kvFlags, cmd *cobra.Command, args []string) (err error) {
 			value, exact := []byte(args[1]), raw

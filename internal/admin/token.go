@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"evensong/internal/shared/secret"
 	"evensong/internal/shared/textfile"
@@ -27,9 +26,6 @@ const (
 // Tokens are the secrets that admit clients over TCP, each with the name of its holder. Do not modify them after
 // ReadTokens.
 type Tokens struct {
-	// Warnings name the lines that are valid, but probably mean something else to their author.
-	Warnings []string
-
 	names  []string
 	hashes [][sha256.Size]byte
 	rights []rights
@@ -89,7 +85,12 @@ var (
 // words in the wrong places: a text that is easy to guess would become a token, and the log would show the real one.
 func fieldsOf(line string) (name, token string, rights []string, err error) {
 	line, _, _ = strings.Cut(line, "#")
-	switch f := strings.Fields(line); len(f) {
+	f := strings.Fields(line)
+	isComment := func(word string) bool { return textfile.IsForeignComment(word+" ") || strings.Contains(word, ";") }
+	if slices.ContainsFunc(f, isComment) {
+		return "", "", nil, ErrCommentedToken
+	}
+	switch len(f) {
 	case 0:
 		return "", "", nil, nil
 	case 1:
@@ -102,13 +103,17 @@ func fieldsOf(line string) (name, token string, rights []string, err error) {
 	if tokenFirst || spaceRight.MatchString(name) || spaceRight.MatchString(token) {
 		return "", "", nil, errors.New("write the name first, then the token, then its rights: shop TOKEN read=orders")
 	}
+	if strings.ContainsFunc(token, isNotInToken) {
+		return "", "", nil, errors.New("a token has only printable ASCII. Create one with: openssl rand -hex 32")
+	}
 	return name, token, rights, nil
 }
 
+func isNotInToken(r rune) bool { return r <= ' ' || r > '~' || r == '#' }
+
 // oneToken returns a set of one token, which has all rights.
 func oneToken(token string) (*Tokens, error) {
-	isInvalid := func(r rune) bool { return r <= ' ' || r > '~' || r == '#' }
-	if len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, isInvalid) {
+	if len(token) < minToken || len(token) > maxToken || strings.ContainsFunc(token, isNotInToken) {
 		return nil, fmt.Errorf("a token needs %d to %d characters of printable ASCII, without spaces, line ends and #. "+
 			"Create one with: openssl rand -hex 32", minToken, maxToken)
 	}
@@ -119,23 +124,15 @@ func oneToken(token string) (*Tokens, error) {
 // ReadTokens reads a token file. Each line has a token. Before it may stand its holder's name ("admin" if missing), and
 // after it its rights (operate if missing). # begins a comment. Package secret says which modes the file may have.
 func ReadTokens(path string) (*Tokens, error) {
-	text, err := secret.Read(path)
+	lines, err := readLines(path)
 	if err != nil {
 		return nil, err
 	}
 	t := &Tokens{}
-	for i, line := range linesOf(text) {
+	for i, line := range lines {
 		err = t.add(line)
-		doubt := doubtOf(line)
-		switch {
-		case err != nil && doubt != "":
-			return nil, fmt.Errorf("%s:%d: %s. Otherwise: %w", path, i+1, doubt, err)
-		case err != nil:
+		if err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", path, i+1, err)
-		case isCommented(line):
-			return nil, fmt.Errorf("%s:%d: %w: %s", path, i+1, ErrCommentedToken, doubt)
-		case doubt != "":
-			t.Warnings = append(t.Warnings, fmt.Sprintf("%s:%d: %s", path, i+1, doubt))
 		}
 	}
 	if len(t.names) == 0 {
@@ -145,36 +142,19 @@ func ReadTokens(path string) (*Tokens, error) {
 }
 
 // ErrCommentedToken refuses a token file whose author has probably meant to revoke a token.
-var ErrCommentedToken = errors.New("the token of this line would be valid")
+var ErrCommentedToken = errors.New(textfile.OnlyHash + "; no word may have a ; or begin like a comment, as with //")
 
-// isCommented reports whether a word of a line begins with the marker of a comment in another syntax.
-func isCommented(line string) bool {
-	line, _, _ = strings.Cut(line, "#")
-	marker, at := textfile.FindMarker(line)
-	return marker != "" && (at == 0 || line[at-1] == ' ' || line[at-1] == '\t')
-}
-
-// linesOf returns the lines of a token file.
-func linesOf(data []byte) []string {
-	text, _ := textfile.Lines(data) // doubtOf reports zero bytes
-	return strings.Split(string(text), "\n")
-}
-
-// doubtOf describes a probable mistake in a line: a comment in another syntax, or another encoding. It never quotes
-// the line, which can have a token.
-func doubtOf(line string) string {
-	line, _, _ = strings.Cut(line, "#")
-	marker, _ := textfile.FindMarker(line)
-	switch {
-	case strings.Contains(line, "\x00"):
-		return textfile.ErrZeroBytes.Error() + "; " + textfile.SaveAsUTF8
-	case marker != "":
-		cause, advice := textfile.NoComment(marker)
-		return cause + "; " + advice
-	case !utf8.ValidString(line):
-		return "the line is " + textfile.NotUTF8 + "; " + textfile.SaveAsUTF8
+// readLines returns the lines of a token file.
+func readLines(path string) ([]string, error) {
+	data, err := secret.Read(path)
+	if err != nil {
+		return nil, err
 	}
-	return ""
+	text, line, err := textfile.Decode(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s:%d: %w", path, line, err)
+	}
+	return strings.Split(string(text), "\n"), nil
 }
 
 // add adds the token of a line, if it has one.
@@ -202,17 +182,12 @@ func (t *Tokens) add(line string) error {
 
 // FirstToken returns the first token of a token file, for a client.
 func FirstToken(path string) (string, error) {
-	text, err := secret.Read(path)
+	lines, err := readLines(path)
 	if err != nil {
 		return "", err
 	}
-	for i, line := range linesOf(text) {
+	for i, line := range lines {
 		_, token, _, err := fieldsOf(line)
-		doubt := doubtOf(line)
-		isUsable := len(token) >= minToken && !strings.Contains(token, "\x00")
-		if doubt != "" && !isUsable {
-			return "", fmt.Errorf("%s:%d: %s", path, i+1, doubt)
-		}
 		if err != nil {
 			return "", fmt.Errorf("%s:%d: %w", path, i+1, err)
 		}

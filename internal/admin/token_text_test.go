@@ -13,17 +13,18 @@ import (
 // The daemon and its clients read a token file in each encoding, and name a comment in another syntax.
 func TestSavedTokenFiles(t *testing.T) {
 	const token = "0123456789abcdef0123"
-	type row struct{ file, refusal, warning string }
+	type row struct{ file, refusal string }
 	rows := []row{
 		{file: "# K\xf6ln\n" + token},
-		{file: testtext.Forms("# tokens\n")["UTF-16LE with mark"] + token + "\n"},
+		{file: testtext.Forms("# tokens\n")["UTF-16LE with mark"] + token + "\n", refusal: "tokens:2: the text"},
+		{file: testtext.Forms("# tokens\n")["UTF-16LE with mark"] + token, refusal: "tokens:2: a token has only"},
 		{file: "; a note\n" + token, refusal: "tokens:1: comments begin with #"},
 		{file: "// tokens\n" + token, refusal: "tokens:1: comments begin with #"},
 		{file: "/*\n" + token + "\n*/", refusal: "tokens:1: comments begin with #"},
 		{file: token + " -- for Ann", refusal: "tokens:1: comments begin with #"},
-		{file: "# tokens\n" + testtext.Forms(token + "\n")["UTF-16LE without mark"], refusal: "UTF-16"},
-		{file: "ann;bob " + token, warning: "tokens:1: comments begin with #"},
-		{file: "j\xfcrgen " + token, warning: "Latin-1"},
+		{file: "# tokens\n" + testtext.WithoutMark(token+"\n"), refusal: "tokens:2: the line has zero bytes"},
+		{file: token + ";note", refusal: "tokens:1: comments begin with #"},
+		{file: "j\xfcrgen " + token},
 	}
 	for _, form := range testtext.Forms(token + "\n") {
 		rows = append(rows, row{file: form})
@@ -43,11 +44,6 @@ func TestSavedTokenFiles(t *testing.T) {
 		name, _ := tokens.holder(token)
 		if name == "" || first != token {
 			t.Errorf("%q: holder %q, %v; first token %q, %v", c.file, name, ofDaemon, first, ofClient)
-			continue
-		}
-		said := strings.Join(tokens.Warnings, "\n")
-		if !strings.Contains(said, c.warning) || (said == "") != (c.warning == "") {
-			t.Errorf("%q: warnings %q; want %q", c.file, said, c.warning)
 		}
 	}
 }

@@ -13,7 +13,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -93,16 +92,8 @@ func newBackup(o *ImportOptions) *backup {
 
 // read reads a whole backup, and checks it. An edited one may lack its last line, or have a wrong one.
 func (b *backup) read(ctx context.Context, r io.Reader, edited bool) error {
-	raw := bufio.NewReaderSize(b.progress.Reader(r), 64<<10)
-	head, err := raw.Peek(packedHeadBytes)
-	if err == nil || errors.Is(err, io.EOF) {
-		err = checkPacked(head)
-	}
-	if err != nil {
-		return err
-	}
-	text := textfile.NewReader(raw)
-	err = b.readLines(ctx, bufio.NewReaderSize(text, 64<<10), edited)
+	text := textfile.NewReader(bufio.NewReaderSize(b.progress.Reader(r), 64<<10))
+	err := b.readLines(ctx, bufio.NewReaderSize(text, 64<<10), edited)
 	if errors.Is(err, errChecksum) && text.IsUTF16() {
 		return advice.Errorf("%w. It is in UTF-16, and PowerShell's > can change characters; %s",
 			err, advice.ExportToFile)
@@ -155,15 +146,15 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 			if err != nil && !edited && line[len(line)-1] != '\n' {
 				err = fmt.Errorf("the file is truncated: line %d is not complete", n)
 			} else if err != nil {
-				err = advice.Errorf("line %d: %w", n, cmp.Or(causeIn(line), err))
+				err = advice.Errorf("line %d: %w", n, err)
 			}
 		}
 		switch {
 		case isEnd && edited: // appended entries may follow
 			b.cut = false
-			_, err = parseEnd(line)
+			_, err = parseEnd(line, n)
 		case isEnd:
-			err = b.finish(line, hex.EncodeToString(sum.Sum(nil)))
+			err = b.finish(line, n, hex.EncodeToString(sum.Sum(nil)))
 			if err == nil {
 				err = readRest(ctx, in, n+1)
 			}
@@ -279,54 +270,18 @@ func readLine(r *bufio.Reader, b []byte) ([]byte, error) {
 	}
 }
 
-// causeIn returns the reason why a line is not JSON, if an editor or a shell is the probable cause.
-func causeIn(line []byte) error {
-	comment := textfile.CommentInJSON(line)
-	endsInComment := comment >= 0 && (json.Valid(line[:comment]) || len(bytes.TrimSpace(line[:comment])) == 0)
-	switch {
-	case bytes.IndexByte(line, 0) >= 0:
-		return advice.Errorf("%w; %s", textfile.ErrZeroBytes, textfile.SaveAsUTF8)
-	case endsInComment:
-		return errors.New("an export has no comments; remove this one")
-	case !utf8.Valid(line):
-		return fmt.Errorf("the line is %s; %s", textfile.NotUTF8, textfile.SaveAsUTF8)
-	case bytes.HasPrefix(line, []byte(textfile.Mark)):
-		return errors.New("the line begins with a byte order mark, as a joined file does; remove the mark")
-	}
-	return nil
-}
-
-// laterLine matches the lines of an export after the first one, also a part of such a line.
-var laterLine = regexp.MustCompile(`"(map|counter|machine|key|value|text|bytes|space|entries|lease|auth|user|role)":`)
-
-// noHeader returns the error for line n, which stands in the place of the first line of an export.
-func noHeader(line []byte, n int) error {
-	cause := causeIn(line)
-	switch {
-	case len(bytes.TrimSpace(line)) == 0:
-		return advice.Errorf("line %d is blank; if you have edited the file, add %s", n, advice.Edited)
-	case string(line) == "{\n":
-		return errors.New(`the file has JSON over several lines, but an export has one line for each entry; use "jq -c"`)
-	case textfile.HasControls(line):
-		return errNoBackup
-	case laterLine.Match(line) && !bytes.Contains(line, []byte(formatKind)):
-		return advice.Errorf(`the file lacks the first line of an export, which has "format"; `+
-			"put that line before whole lines of the export, and add %s", advice.Edited)
-	case cause != nil && (utf8.Valid(line) || textfile.CommentInJSON(line) == 0):
-		return advice.Errorf("line %d: %w", n, cause)
-	}
-	return errNoBackup
-}
-
 // begin reads the first line that is not blank, which has the number n.
 func (b *backup) begin(line []byte, n int) error {
 	var h struct{ Format, Space string } // the other fields are for people
 	err := json.Unmarshal(line, &h)
-	if err != nil || !strings.HasPrefix(h.Format, formatKind) {
-		return noHeader(line, n)
-	}
-	if !utf8.Valid(line) && strings.ContainsRune(h.Space, utf8.RuneError) {
-		return advice.Errorf("line %d: %w", n, causeIn(line))
+	switch {
+	case len(bytes.TrimSpace(line)) == 0:
+		return advice.Errorf("line %d is blank; if you have edited the file, add %s", n, advice.Edited)
+	case err != nil || !strings.HasPrefix(h.Format, formatKind):
+		return advice.Errorf(`the file is not from %s%s. Line %d must be a JSON object with "format"; `+
+			"unpack a compressed file or an archive first", advice.AnExport, advice.NoSnapshot, n)
+	case !utf8.Valid(line) && strings.ContainsRune(h.Space, utf8.RuneError):
+		return fmt.Errorf("line %d is not UTF-8; %s", n, textfile.SaveAsUTF8)
 	}
 	b.format = h.Format
 	switch {
@@ -341,22 +296,24 @@ func (b *backup) begin(line []byte, n int) error {
 	return nil
 }
 
-var errNoBackup = advice.Errorf("the file is not from %s%s", advice.AnExport, advice.NoSnapshot)
-
 var errChecksum = advice.Errorf("the file is damaged: its checksum is wrong; if you have edited it, add %s",
 	advice.Edited)
 
-// parseEnd reads the last line.
-func parseEnd(line []byte) (e end, err error) {
-	if json.Unmarshal(line, &e) != nil {
+// parseEnd reads the last line, which has the number n.
+func parseEnd(line []byte, n int) (e end, err error) {
+	err = json.Unmarshal(line, &e)
+	switch {
+	case err == nil:
+		return e, nil
+	case !bytes.Contains(line, []byte("}")):
 		return e, errors.New("the file is truncated: the last line is not complete")
 	}
-	return e, nil
+	return e, fmt.Errorf("line %d: %w", n, err)
 }
 
 // finish checks the last line.
-func (b *backup) finish(line []byte, sum string) error {
-	e, err := parseEnd(line)
+func (b *backup) finish(line []byte, n int, sum string) error {
+	e, err := parseEnd(line, n)
 	if err != nil {
 		return err
 	}

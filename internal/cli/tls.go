@@ -73,9 +73,6 @@ func (t *TLS) Config() (*tls.Config, error) {
 			return wrong("choose a PEM file with certificate authorities", "--ca: %w", err)
 		}
 		secure.RootCAs, _ = config.ReadAuthorities(t.CA, data) // the handshake reports a missing authority
-		if secure.RootCAs == nil && config.HasExplicitCurve(data) {
-			return wrong(config.ExplicitCurveHint, "--ca %s: %s", t.CA, config.ExplicitCurveText)
-		}
 		if secure.RootCAs == nil {
 			return wrong("choose a PEM file with certificates, each with -----BEGIN CERTIFICATE-----",
 				"--ca %s: the file has no certificate%s", t.CA, config.DamageInPEM(data))

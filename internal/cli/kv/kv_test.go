@@ -205,7 +205,7 @@ func TestHolder(t *testing.T) {
 func TestWarning(t *testing.T) {
 	for value, want := range map[string]string{
 		`{"a":1`: "unexpected end of JSON input", "{a:1}": "invalid character 'a'", " [1,]": "invalid character ']'", `"Ada" and "Ben"`: "invalid character 'a' after",
-		`{"a":1}`: "", "[1]\n": "", `"Ada"`: "", "Ada": "", "1,5": "", "": "", "{\xff": "Latin-1",
+		`{"a":1}`: "", "[1]\n": "", `"Ada"`: "", "Ada": "", "1,5": "", "": "", "{\xff": "not text in UTF-8",
 	} {
 		got := Warning([]byte(value), false)
 		if !strings.Contains(got, want) || (got == "") != (want == "") {

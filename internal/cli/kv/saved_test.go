@@ -15,20 +15,18 @@ import (
 func TestSavedValues(t *testing.T) {
 	const town = `{"town":"Köln"}` + "\n"
 	warnings := map[string]string{
-		town: "", "\ufeff" + town: "", "plain; text": "", "// a path": "", "\x89PNG\r\n\x1a\n": "", "\xff\xfd\xfc": "",
-		"\x01\x00\x02\x00":       "",
-		"{\"town\":\"K\xf6ln\"}": "Latin-1",
-		"K\xf6ln\n":              "Latin-1",
-		"\ufeffplain":            "byte order mark",
-		"// a note\n" + town:     "JSON has no comments",
-		"# a note\n" + town:      "JSON has no comments",
-		"/* a\nnote */ " + town:  "JSON has no comments",
-		"{\n-- a note\n}":        "JSON has no comments",
-		"[1] ; a note":           "JSON has no comments",
+		town: "", "\ufeff" + town: "", "plain; text": "", "// a path": "",
+		"\x89PNG\r\n\x1a\n":          "stored as bytes",
+		testtext.WithoutMark("Bonn"): "stored as bytes",
+		"{\"town\":\"K\xf6ln\"}":     "stored as bytes",
+		"K\xf6ln\n":                  "stored as bytes",
+		"\ufeffplain":                "byte order mark",
+		"{\n-- a note\n}":            "stored as a string",
+		"[1] ; a note":               "stored as a string",
 	}
 	for name, form := range testtext.Forms(town) {
 		if strings.Contains(name, "UTF-16") {
-			warnings[form] = "UTF-16"
+			warnings[form] = "stored as bytes"
 		}
 	}
 	for input, want := range warnings {
@@ -52,16 +50,16 @@ func TestSavedSteps(t *testing.T) {
 	}
 	for _, c := range []struct{ input, refusal, warning string }{
 		{input: "put m/k \"a ; b\"\nput m/l http://a;b"},
-		{input: "; a note\nadd n", refusal: "comments begin with #"},
-		{input: "/* a note */\nadd n", refusal: "comments begin with #"},
-		{input: "add n 1 -- a note", refusal: "a comment needs its own line"},
-		{input: "delete m/k # a note", refusal: "a comment needs its own line"},
-		{input: "{\n// a note\n\"then\":[]}", refusal: "JSON has no comments"},
-		{input: "add n\n" + testtext.Forms("add m\n")["UTF-16LE without mark"], refusal: "UTF-16"},
+		{input: "; a note\nadd n", refusal: "; a note"},
+		{input: "/* a note */\nadd n", refusal: "/* a note"},
+		{input: "add n 1 -- a note", refusal: "-- a note"},
+		{input: "delete m/k # a note", refusal: "# a note"},
+		{input: "{\n// a note\n\"then\":[]}", refusal: "invalid character '/'"},
+		{input: "add n\n" + testtext.WithoutMark("add m\n"), refusal: `a\x00d`},
 		{input: strings.Repeat("# a note\n", update.MaxUpdate/4) + "add n", refusal: "larger than"},
 		{input: "put m/k 5 // a note", warning: "a comment needs its own line"},
 		{input: "if m/k = 5 # a note", warning: "a comment needs its own line"},
-		{input: "put m/k K\xf6ln", warning: "Latin-1"},
+		{input: "put m/k K\xf6ln", warning: "not UTF-8"},
 		{input: "put m/k 1\rput m/l 2\r", warning: "carriage return"},
 	} {
 		tr := &Transaction{}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"golang.org/x/term"
 
@@ -76,23 +77,16 @@ func newCommandScreen(in io.Reader, out, errOut io.Writer) (scr screen, restore 
 	return scr, restore, err
 }
 
-// encodingWarner warns once if a message is text in another encoding. Messages keep all their bytes.
+// encodingWarner warns once if a message is not UTF-8, or has a byte order mark. Messages keep all their bytes.
 type encodingWarner struct {
 	warn   func(text string)
 	warned bool
 }
 
 func (w *encodingWarner) check(line []byte) {
-	if w.warned {
-		return
-	}
-	encoding := textfile.OtherEncoding(line)
-	if encoding == "" && bytes.HasPrefix(line, []byte(textfile.Mark)) {
-		encoding = "text with a byte order mark"
-	}
-	if encoding != "" {
+	if !w.warned && (!utf8.Valid(line) || bytes.HasPrefix(line, []byte(textfile.Mark))) {
 		w.warned = true
-		w.warn("warning: the input is " + encoding + "; it is sent unchanged. For text, use plain UTF-8")
+		w.warn("warning: the input is not plain UTF-8; it is sent unchanged")
 	}
 }
 
@@ -107,7 +101,7 @@ func (p *plainScreen) readLine() (string, error) {
 			_, err = p.in.ReadSlice('\n')
 		}
 		return "", errLineTooLong
-	case err != nil && len(line) == 0:
+	case err != nil && (len(line) == 0 || err != io.EOF):
 		return "", err
 	}
 	return strings.TrimRight(string(line), "\r\n"), nil

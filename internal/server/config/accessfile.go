@@ -44,12 +44,7 @@ func (r *accessReader) report(s Severity, col int, hint, format string, args ...
 
 // each calls entry with the contents of every line, without blanks and comments, and with the column where they begin.
 func (r *accessReader) each(data []byte, entry func(text string, col int)) {
-	data, wrong, hint := textOf(data, "the right file")
-	if wrong != "" {
-		r.line = 1
-		r.report(Error, 1, hint, "%s", wrong)
-		return
-	}
+	data, r.problems = textOf(r.file, data, "the right file")
 	for line := range bytes.Lines(data) {
 		r.line++
 		s := strings.TrimRight(string(line), " \t\r\n")
@@ -68,31 +63,7 @@ func (r *accessReader) each(data []byte, entry func(text string, col int)) {
 			r.report(Error, start+1, "combine adjacent networks, or spread the users over several daemons", "more than %d entries", maxAccessEntries)
 			return
 		}
-		before := len(r.problems)
 		entry(s[start:], utf8.RuneCountInString(s[:start])+1)
-		r.nameCause(s, r.problems[before:])
-	}
-}
-
-// nameCause rewrites the error of a line that has a comment in another syntax, or is not UTF-8.
-func (r *accessReader) nameCause(line string, problems Problems) {
-	if len(problems) == 0 {
-		return
-	}
-	p := &problems[0]
-	if p.Severity != Error || p.Line != r.line {
-		return
-	}
-	marker, at := textfile.FindMarker(line)
-	switch {
-	case marker != "" && strings.TrimSpace(line[:at]) == "":
-		p.Col = utf8.RuneCountInString(line[:at]) + 1
-		p.Text, p.Hint = textfile.NoComment(marker)
-	case marker != "":
-		cause, advice := textfile.NoComment(marker)
-		p.Hint = cause + ": " + advice + "; otherwise " + p.Hint
-	case !utf8.ValidString(line):
-		p.Hint += "; the line is " + textfile.NotUTF8 + ": " + textfile.SaveAsUTF8
 	}
 }
 
@@ -181,8 +152,8 @@ func (r *networksReader) network(word, behind string, col int) bool {
 	}
 	switch mask := cmp.Or(bits, next); {
 	case p.Addr().Is4() && p.IsSingleIP() && strings.HasPrefix(next, "/"):
-		if textfile.Marker(next) != "" {
-			return bad(networkHint, "the address has text after it that begins with /")
+		if textfile.IsForeignComment(next) {
+			return bad(commentHint, textfile.OnlyHash)
 		}
 		return bad("write "+word+next, "the network has a space before the /")
 	case maskBits(mask) >= 0 && (isNet || err == nil && p.Addr().Is4()):

@@ -7,11 +7,9 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"encoding/pem"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 
 	"evensong/internal/shared/textfile"
@@ -19,82 +17,42 @@ import (
 
 // Go's decoder skips the parts of a PEM file that it cannot read, and reports nothing. This file reports each of them.
 
-// addedLineEnd ends a line that has no end in the file. Its spaces tell it from the line ends of the file.
-const addedLineEnd = " \t \n"
-
 var pemBegin = []byte("-----BEGIN")
-
-// mendPEM converts UTF-16, and undoes the two accidents of joining files: a byte order mark before a block, and a
-// missing line end.
-func mendPEM(data []byte) []byte {
-	isMixed := bytes.Contains(data, pemBegin) && bytes.IndexByte(data, 0) >= 0
-	if !isMixed { // of a mixed file, only the blocks in ASCII count, and readBundle warns
-		data, _ = textfile.Lines(data)
-	}
-	data = bytes.ReplaceAll(data, []byte(textfile.Mark), nil)
-	return bytes.ReplaceAll(data, []byte("----------BEGIN"), []byte("-----"+addedLineEnd+"-----BEGIN"))
-}
 
 // LoadKeyPair reads a certificate and its key, in each form that TLSCertificate and TLSKey may have.
 func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
-	cert, err := os.ReadFile(certFile)
-	if err != nil {
+	cert, errCert := os.ReadFile(certFile)
+	key, errKey := os.ReadFile(keyFile)
+	if err := cmp.Or(errCert, errKey); err != nil {
 		return tls.Certificate{}, err
 	}
-	key, err := os.ReadFile(keyFile)
-	if err != nil {
-		return tls.Certificate{}, err
+	pair, damage, err := keyPair(certFile, keyFile, cert, key)
+	if len(damage) > 0 {
+		err = fmt.Errorf("%s:%d: %s; %s", damage[0].File, damage[0].Line, damage[0].Text, damage[0].Hint)
 	}
-	pair, err := tls.X509KeyPair(mendPEM(cert), mendPEM(key))
-	if err != nil && HasExplicitCurve(cert) {
-		return pair, fmt.Errorf("%s; %s", ExplicitCurveText, ExplicitCurveHint)
-	}
-	if err != nil {
-		return pair, fmt.Errorf("%w%s", err, cmp.Or(DamageInPEM(cert), DamageInPEM(key)))
-	}
-	return pair, nil
+	return pair, err
 }
 
-// The cause and the remedy if HasExplicitCurve is true.
-const (
-	ExplicitCurveText = "the certificate has explicit curve parameters, as the openssl of macOS writes by default"
-	ExplicitCurveHint = "create a new key and certificate, and give openssl: -pkeyopt ec_param_enc:named_curve"
-)
-
-// HasExplicitCurve reports whether a file has a certificate that does not name its curve, which Go requires.
-func HasExplicitCurve(data []byte) bool {
-	_, skipped := readBundle("", data)
-	return slices.ContainsFunc(skipped, func(p Problem) bool { return p.Hint == ExplicitCurveHint })
+// keyPair parses a certificate and its key. An error comes with the damaged parts of both files, if there are any.
+func keyPair(certFile, keyFile string, cert, key []byte) (pair tls.Certificate, damage Problems, err error) {
+	certText, _, _ := textfile.Decode(cert) // empty after an error, which readBundle reports
+	keyText, _, _ := textfile.Decode(key)
+	pair, err = tls.X509KeyPair(certText, keyText)
+	if err != nil {
+		_, inCert := readBundle(certFile, cert)
+		_, inKey := readBundle(keyFile, key)
+		damage = append(inCert, inKey...)
+	}
+	return pair, damage, err
 }
 
-// DamageInPEM says why a file has no block in PEM, as the end of an error text. Empty: the file has a block, or is
-// another kind of text.
+// DamageInPEM describes the first unusable part of a file, as the end of an error text. Empty: there is none.
 func DamageInPEM(data []byte) string {
-	data = mendPEM(data)
-	block, _ := pem.Decode(data)
-	begins := bytes.Contains(data, pemBegin)
-	ends := bytes.Contains(data, []byte("-----END"))
-	switch {
-	case block != nil:
+	_, skipped := readBundle("", data)
+	if len(skipped) == 0 {
 		return ""
-	case isPEMInBase64(data):
-		return ": the file is still in base64, as in a Kubernetes Secret; decode it with base64 -d"
-	case bytes.IndexByte(data, 0) >= 0:
-		return ": the file has binary data, such as DER or UTF-32"
-	case begins && ends:
-		return ": the block is damaged; it must have no comments, no indentation and only ASCII"
-	case begins:
-		return ": the line -----END is missing"
-	case ends:
-		return ": the line -----BEGIN is missing"
 	}
-	return ""
-}
-
-// isPEMInBase64 reports whether a file is the base64 encoding of a file in PEM.
-func isPEMInBase64(data []byte) bool {
-	decoded, _ := base64.StdEncoding.AppendDecode(nil, bytes.Join(bytes.Fields(data), nil)) // a valid start suffices
-	return bytes.Contains(decoded, pemBegin)
+	return fmt.Sprintf(": line %d: %s; %s", skipped[0].Line, skipped[0].Text, skipped[0].Hint)
 }
 
 // ReadAuthorities returns the certificates of a bundle in PEM; nil: it has none. It warns of each part that it skips.
@@ -121,17 +79,21 @@ func admitsTooMany(p Problem) bool { return p.Hint == commentedHint || p.Hint ==
 // readBundle returns the certificates of a file, and a warning for each block that is neither a certificate nor a key.
 func readBundle(file string, data []byte) (certificates []*x509.Certificate, skipped Problems) {
 	skip := func(line int, text, hint string) {
-		p := Problem{File: file, Line: line, Col: min(line, 1), Severity: Warning, Text: printable(text), Hint: hint}
+		p := Problem{File: file, Line: line, Col: 1, Severity: Warning, Text: printable(text), Hint: hint}
 		skipped = append(skipped, p)
 	}
 	const again = "copy the whole certificate again, from -----BEGIN to -----END, without indentation"
-	data = mendPEM(data)
+	data, line, err := textfile.Decode(data)
+	if err != nil {
+		skip(line, err.Error(), "write the file in PEM; convert DER with: openssl x509 -inform der -in FILE")
+		return nil, skipped
+	}
 	parts := bytes.Split(data, pemBegin)
-	line := 1
+	line = 1
 	inComment := false // between /* and */, which mean nothing in PEM
 	for i, part := range parts[1:] {
 		before := parts[i]
-		line += bytes.Count(before, []byte("\n")) - bytes.Count(before, []byte(addedLineEnd))
+		line += bytes.Count(before, []byte("\n"))
 		startsLine := i == 0 && len(before) == 0 || bytes.HasSuffix(before, []byte("\n"))
 		opened := bytes.LastIndex(append([]byte("\n"), before...), []byte("\n/*"))
 		closed := bytes.LastIndex(before, []byte("*/"))
@@ -149,7 +111,8 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 		default:
 			c, err := x509.ParseCertificate(block.Bytes)
 			if err != nil && strings.Contains(err.Error(), "invalid ECDSA parameters") {
-				skip(line, ExplicitCurveText+", so the daemon does not use it", ExplicitCurveHint)
+				skip(line, "the certificate has explicit curve parameters, as the openssl of macOS writes by default",
+					"create a new key and certificate, and give openssl: -pkeyopt ec_param_enc:named_curve")
 				continue
 			}
 			if err != nil {
@@ -158,17 +121,17 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 			}
 			certificates = append(certificates, c)
 			if inComment {
-				cause, _ := textfile.NoComment("/*")
-				skip(line, cause+", so the daemon uses this certificate after /*", commentedHint)
+				skip(line, textfile.OnlyHash+", so the daemon uses this certificate after /*", commentedHint)
 			}
 		}
 	}
-	if bytes.Count(data, []byte("-----END")) >= len(parts) {
-		skip(0, "a block has no line -----BEGIN, so the daemon does not use it", again)
-	}
-	if bytes.IndexByte(data, 0) >= 0 {
-		skip(0, "the file has binary data, such as DER or a part in UTF-16, which the daemon does not use",
-			"write each certificate in PEM, as ASCII; convert DER with: openssl x509 -inform der -in FILE")
+	inBlock := false
+	for i, text := range bytes.Split(data, []byte("\n")) {
+		isEnd := bytes.Contains(text, []byte("-----END"))
+		if isEnd && !inBlock {
+			skip(i+1, "this block has no line -----BEGIN, so the daemon does not use it", again)
+		}
+		inBlock = inBlock && !isEnd || bytes.Contains(text, pemBegin)
 	}
 	return certificates, skipped
 }

@@ -3,24 +3,21 @@
 package config
 
 import (
-	"encoding/base64"
-	"encoding/pem"
 	"fmt"
 	"strings"
 	"testing"
 
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testtext"
 )
 
 // Each authority of a bundle is used, or has a warning.
 func TestBundles(t *testing.T) {
 	first, second := string(testcert.New(t).PEM), string(testcert.New(t).PEM)
-	block, _ := pem.Decode([]byte(second))
 	line := fmt.Sprintf("f:%d:", strings.Count(first, "\n")+1)
 	for name, c := range map[string]struct{ rest, warning string }{
 		"plain":           {"\n# a comment\n" + second, ""},
 		"byte order mark": {"\n\ufeff" + second, ""},
-		"no line end":     {second, ""},
 		"CRLF":            {"\r\n" + strings.ReplaceAll(second, "\n", "\r\n"), ""},
 		"commented out":   {"\n#" + second, line},
 		"indented":        {"\n " + strings.ReplaceAll(second, "\n", "\n "), line},
@@ -28,7 +25,6 @@ func TestBundles(t *testing.T) {
 		"no beginning":    {"\n" + second[200:], "no line -----BEGIN"},
 		"lost line":       {"\n" + second[:28] + second[28+65:], "does not use this certificate"},
 		"trusted":         {"\n" + strings.ReplaceAll(second, "CERTIFICATE", "TRUSTED CERTIFICATE"), "openssl x509"},
-		"DER":             {"\n" + string(block.Bytes), "binary data"},
 	} {
 		certificates, skipped := readBundle("f", []byte(strings.TrimSpace(first)+c.rest))
 		isWhole := len(certificates) == 2 && len(skipped) == 0
@@ -39,18 +35,18 @@ func TestBundles(t *testing.T) {
 	}
 }
 
-// A Kubernetes Secret has its files in base64.
-func TestPEMInBase64(t *testing.T) {
-	certificate := testcert.New(t).PEM
-	encoded := base64.StdEncoding.EncodeToString(certificate)
-	for text, want := range map[string]bool{
-		encoded: true,
-		" " + encoded[:76] + "\r\n " + encoded[76:] + "\n": true,
-		string(certificate): false,
-		"text":              false,
+// A bundle that cat has joined without a line end, or with binary data, gets a report with the line.
+func TestJoinedBundles(t *testing.T) {
+	first, second := string(testcert.New(t).PEM), string(testcert.New(t).PEM)
+	lines := strings.Count(first, "\n")
+	for file, line := range map[string]int{
+		strings.TrimSpace(first) + second:                    lines,
+		first + "\x30\x82\x00":                               lines + 1,
+		testtext.Forms(first)["UTF-16LE with mark"] + second: lines + 1,
 	} {
-		if got := DamageInPEM([]byte(text)); strings.Contains(got, "base64 -d") != want {
-			t.Errorf("%.20q: got %q", text, got)
+		certificates, skipped := readBundle("f", []byte(file))
+		if len(certificates) > 1 || len(skipped) == 0 || skipped[len(skipped)-1].Line != line {
+			t.Errorf("%d certificates and %v; want line %d", len(certificates), skipped, line)
 		}
 	}
 }

@@ -33,7 +33,7 @@ func TestKeyFile(t *testing.T) {
 		{one + "\n" + one, 0, `key:2:1: error: the key`},
 		{one + "\n" + two + "\n" + strings.Repeat("01", 31) + "02\n" + strings.Repeat("01", 31) + "03\n" + strings.Repeat("01", 31) + "04\n", 0, `key:5:1: error: 5 keys: use at most 4`},
 		{one + " " + two, 0, `key:1:1: error: not a key`},
-		{"\x00", 0, `the file is not text`},
+		{"\x00", 0, `the line has zero bytes`},
 	} {
 		os.Remove("key")
 		write(t, "key", row.text)

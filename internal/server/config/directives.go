@@ -199,7 +199,7 @@ func (r *reader) unknownKey(t token) {
 	}
 	advice := etcdVariableAdvice(t.value)
 	if advice != "" {
-		hint = "this is a variable of etcd: " + withDirectives(advice)
+		hint = "this is a variable of etcd: " + advice
 	}
 	r.errorf(t.place, hint, "unknown directive %s", shown(t.value))
 }

@@ -91,13 +91,13 @@ func TestEtcdVariables(t *testing.T) {
 func TestFilesOfEtcd(t *testing.T) {
 	const guide = "evensong help coming-from-etcd"
 	for text, want := range map[string][]string{
-		"# ETCD_DEBUG=1\nexport ETCD_LISTEN_CLIENT_URLS=secret\n": {guide, "f:2:1", "use EtcdListen (--etcd-listen), whose"},
-		"[Service]\nEnvironment=\"ETCD_DATA_DIR=secret\"\n":       {guide, "--state-dir"},
-		"name: etcd\ncommand:\n- etcd\n- --key-file=secret\n":     {guide, "f:4:1", "TLSKey"},
+		"# ETCD_DEBUG=1\nexport ETCD_LISTEN_CLIENT_URLS=secret\n": {guide, "f:2:1"},
+		"[Service]\nEnvironment=\"ETCD_DATA_DIR=secret\"\n":       {guide},
+		"name: etcd\ncommand:\n- etcd\n- --key-file=secret\n":     {guide, "f:4:1"},
 		"name: secret\nclient-transport-security:\n  key-file: k\npeer-transport-security:\n  cert-file: c\n": {
-			guide, "use --name", "TLSKey", "ClusterKeyFile",
+			guide,
 		},
-		`{"data-dir": "secret"}`:                                    {guide, "--state-dir"},
+		`{"data-dir": "secret"}`:                                    {guide},
 		"Spread_Segment unicast { a 10.0.0.1 }\nETCD_NAME=secret\n": {"variable of etcd: use --name"},
 		"name: a\nlog-level: info\n":                                {"unknown directive"},
 	} {

@@ -24,9 +24,7 @@ type reader struct {
 	open     []token // unclosed braces around the next token
 	unclosed int     // braces reported as not closed: as many later } are no mistake
 
-	hasMarkers    bool // a token begins like a comment in another syntax
-	skipsComments bool // lex reports such a token as an error, and skips its comment
-	doubted       int  // the last line for which the method doubt has warned
+	doubted int // the last line for which the method doubt has warned
 
 	segments    [][]segmentAddr // the addresses of each segment
 	padded      int             // addresses with leading zeros
@@ -64,7 +62,7 @@ func (r *reader) errorf(at place, hint, format string, args ...any) {
 
 func (r *reader) tooMany() bool { return r.errors >= maxErrors }
 
-// limit leaves maxErrors errors, with hint after the last one, and counts the omitted warnings.
+// limit counts the omitted warnings. Of a file with too many errors it leaves only maxErrors errors, and then hint.
 func (r *reader) limit(hint string) {
 	if r.omitted > 0 {
 		r.problems = append(r.problems,
@@ -78,7 +76,7 @@ func (r *reader) limit(hint string) {
 		if p.Severity == Error {
 			kept++
 		}
-		return p.Severity == Error && kept > maxErrors
+		return p.Severity != Error || kept > maxErrors
 	})
 	r.report(Notice, place{}, hint, "too many errors; only the first %d are shown", maxErrors)
 }

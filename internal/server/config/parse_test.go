@@ -267,8 +267,8 @@ func TestOneMistake(t *testing.T) {
 		{"Spread_Segment 10.0.0.255 { a 10.0.0.1 }}", "1:41", "has no matching {"},
 		{"", "1:1", "no segment"},
 		{"a: yaml\n", "1:1", "unknown directive"},
-		{"[ring]\nname = 1", "1:1", "looks like TOML"},
-		{"token-timeout = \"5s\"", "1:1", "looks like TOML"},
+		{"[ring]\n", "1:1", "unexpected"},
+		{"token-timeout = \"5s\"", "1:1", "unknown directive"},
 		{"\xff\xfeS\x00", "1:1", "unknown directive \"S\""},
 	} {
 		_, err := Parse("f", []byte(row.file))

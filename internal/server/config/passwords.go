@@ -89,17 +89,15 @@ func (r *passwordsReader) entry(text string, col int) {
 		return
 	}
 	r.users[user] = hash
-	marker := textfile.Marker(user)
-	if marker != "" {
-		cause, advice := textfile.NoComment(marker)
+	if textfile.IsForeignComment(user) {
 		severity := Error
 		if password.IsWeak(hash) { // the file may be Spread's, which accepts the line
 			severity = Warning
 		}
-		r.report(severity, col, "for a comment, "+advice, "%s, so the line admits the user %s", cause, shown(user))
+		r.report(severity, col, commentHint, "%s, so the line admits the user %s", textfile.OnlyHash, shown(user))
 	}
 	if !utf8.ValidString(user) {
-		r.report(Warning, col, textfile.SaveAsUTF8, "user %s is %s", shown(user), textfile.NotUTF8)
+		r.report(Warning, col, textfile.SaveAsUTF8, "user %s is not UTF-8", shown(user))
 	}
 	if password.IsWeak(hash) {
 		r.weak = append(r.weak, user)

@@ -57,12 +57,12 @@ func ParseRules(name string, data []byte, deny bool) (*access.Rules, error) {
 
 // parseRules reads a file that holds nothing but rules.
 func parseRules(file string, data []byte) ([]access.Rule, Problems) {
-	data, wrong, hint := textOf(data, "a file of access rules")
-	if wrong != "" {
-		return nil, Problems{{File: file, Line: 1, Col: 1, Severity: Error, Text: wrong, Hint: hint}}
+	data, problems := textOf(file, data, "a file of access rules")
+	if problems != nil {
+		return nil, problems
 	}
-	var rules []access.Rule
-	r := withComments(file, func(r *reader) { rules = r.rules(r.lex(data)) })
+	r := &reader{file: file}
+	rules := r.rules(r.lex(data))
 	r.countRules(rules, place{1, 1})
 	r.limit("check that this is a file of access rules; then correct these errors first")
 	return rules, r.problems.sorted()

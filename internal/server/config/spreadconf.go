@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -142,70 +141,31 @@ func (c *Config) HasPeers() bool { return c.Origin("peer").Kind > FromFile || c.
 //
 // With an error of type Problems, the Config has all readable settings. Commands show it, but no daemon uses it.
 func Parse(name string, data []byte) (Config, error) {
-	r := withComments(name, func(r *reader) { r.configuration(data) })
+	r := &reader{file: name, seen: make(map[string]place)}
+	r.configuration(data)
 	var err error
 	r.cfg.Warnings, err = r.problems.split()
 	return r.cfg, err
 }
 
-// corosyncSection matches the beginning of a section that a corosync.conf has.
-var corosyncSection = regexp.MustCompile(`(?m)^\s*(totem|nodelist)\s*\{`)
-
 // configuration reads a whole file in the format of spread.conf.
 func (r *reader) configuration(data []byte) {
 	r.cfg = Config{Source: r.file, Ranked: true, origins: make(map[string]Origin), where: places{file: r.file}}
-	data, wrong, hint := textOf(data, "a spread.conf")
-	isForEtcd := wrong == "" && r.etcdFile(data)
-	if isForEtcd {
-		return
-	}
-	if looksLikeTOML(data) {
-		wrong = "the file looks like TOML, which Evensong cannot read"
-		hint = "use the format of spread.conf, or flags and EVENSONG_* variables"
-	}
-	if corosyncSection.Match(data) && !bytes.Contains(data, []byte(segmentKeyword)) {
-		wrong = "the file has settings of Corosync, which Evensong cannot read"
-		hint = `write a new file; see "evensong help configuration"`
-	}
-	if wrong != "" {
-		r.errorf(place{1, 1}, hint, "%s", wrong)
+	data, r.problems = textOf(r.file, data, "a spread.conf")
+	if r.problems != nil {
 		return
 	}
 	r.tokens = r.lex(data)
 	r.statements()
 	if len(r.cfg.Segments) == 0 && r.errors == 0 {
-		r.errorf(r.end, "write Spread_Segment 10.0.0.255 { NAME 10.0.0.1 }, or use flags without a file", "the file has no segment, so it has no daemon")
+		r.errorf(r.end, "write Spread_Segment 10.0.0.255 { NAME 10.0.0.1 }, or use flags without a file",
+			"the file has no segment, so it has no daemon")
+	} else if !bytes.Contains(data, []byte(segmentKeyword)) {
+		r.report(Notice, place{}, `if it is a file of etcd, write a new one; see "evensong help coming-from-etcd"`,
+			"the file has no %s, so it may belong to another program", segmentKeyword)
 	}
 	r.finish()
 	r.limit("check that this is a spread.conf; then correct these errors first")
-}
-
-var (
-	tomlTable = regexp.MustCompile(`^\[{1,2}[A-Za-z0-9_."' -]+\]{1,2}\s*(#.*)?$`)
-	tomlKey   = regexp.MustCompile(`^([a-z][a-z0-9_-]*)(\s*\.\s*[a-z0-9_-]+)*\s*=\s*("|'|\[|\{|[0-9]|true|false)`)
-)
-
-// looksLikeTOML recognizes a file for which a list of syntax errors would hide the cause. The first line that is
-// neither empty nor a comment decides.
-func looksLikeTOML(data []byte) bool {
-	if bytes.Contains(data, []byte(segmentKeyword)) {
-		return false
-	}
-	for line := range bytes.Lines(data) {
-		line = bytes.TrimSpace(line)
-		if len(line) == 0 || line[0] == '#' {
-			continue
-		}
-		m := tomlKey.FindSubmatch(line)
-		return tomlTable.Match(line) || m != nil && notMeantAsDirective(string(m[1]))
-	}
-	return false
-}
-
-// notMeantAsDirective reports whether a key in lower case probably comes from a TOML file, and is no misspelled
-// directive.
-func notMeantAsDirective(key string) bool {
-	return strings.Contains(key, "-") || Suggest(key, keywords) == "" && foreignKeys[key] == ""
 }
 
 // places has the positions of daemons and directives in the file, for problems that are found after parsing.

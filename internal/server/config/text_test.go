@@ -3,10 +3,13 @@
 package config
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -24,7 +27,7 @@ const (
 
 // plainText returns the text to which the places of problems refer.
 func plainText(data []byte) string {
-	text, _ := textfile.Lines(data)
+	text, _ := io.ReadAll(textfile.NewReader(bytes.NewReader(data)))
 	return string(text)
 }
 
@@ -63,7 +66,7 @@ var savedFiles = map[string]func(data []byte) (int, Problems){
 	},
 }
 
-// Each kind of file has the same meaning in each encoding, and names a comment in another syntax.
+// Each kind of file has the same meaning in each encoding, and reports the line of a comment in another syntax.
 func TestSavedFiles(t *testing.T) {
 	for kind, text := range map[string]string{
 		"configuration": fmt.Sprintf(savedSegment, ""), "rules": "allow join group=chat\n", "addresses": "10.0.0.1\n",
@@ -78,8 +81,8 @@ func TestSavedFiles(t *testing.T) {
 				t.Errorf("%s, %s: %d entries, %v", kind, name, n, problems)
 			}
 		}
-		_, problems := savedFiles[kind]([]byte(text + forms["UTF-16LE without mark"]))
-		if !strings.Contains(problems.Error(), "UTF-16") {
+		_, problems := savedFiles[kind]([]byte(text + testtext.WithoutMark(text)))
+		if !strings.Contains(problems.Error(), "zero bytes") {
 			t.Errorf("%s with a part in UTF-16: %v", kind, problems)
 		}
 		if kind == "authorities" {
@@ -92,8 +95,8 @@ func TestSavedFiles(t *testing.T) {
 			files := []string{comment + "\n" + text, text + comment, strings.TrimSpace(text) + " " + comment + "\n"}
 			for _, file := range files {
 				_, problems := savedFiles[kind]([]byte(file))
-				isQuick := len(problems) == 1 || kind == "configuration" && len(problems) == 2
-				if !isQuick || !strings.Contains(problems.Error(), "write #") {
+				line := strings.Count(file[:strings.Index(file, comment)], "\n") + 1
+				if !slices.ContainsFunc(problems, func(p Problem) bool { return p.Line == line }) {
 					t.Errorf("%s, %q: %v", kind, file, problems)
 				}
 			}
@@ -119,14 +122,13 @@ func TestSavedFilesKeepTheirMeaning(t *testing.T) {
 		{"configuration", segment(" ; # a note"), 1, ""},
 		{"configuration", segment("") + "EventLogFile = //host/log\n", 1, ""},
 		{"configuration", segment("") + "EventLogFile = log;old\n", 1, "comments begin with #"},
-		{"configuration", segment("") + "EventLogFile = K\xf6ln\n", 1, "Latin-1"},
+		{"configuration", segment("") + "EventLogFile = K\xf6ln\n", 1, "not UTF-8"},
 		{"rules", "allow join group=secret;\n", 1, "comments begin with #"},
 		{"rules", "allow join group=\"a;b\" space=/*\n", 1, "needs the operation"},
-		{"rules", "allow join user=j\xfcrgen\n", 1, "Latin-1"},
+		{"rules", "allow join user=j\xfcrgen\n", 1, "not UTF-8"},
 		{"passwords", ";alice:abJnggxhB/yWI", 1, "comments begin with #"},
-		{"passwords", "j\xfcrgen:" + savedHash, 1, "Latin-1"},
+		{"passwords", "j\xfcrgen:" + savedHash, 1, "not UTF-8"},
 		{"keys", "//" + strings.Repeat("Ab3", 13) + "xA=", 1, ""},
-		{"authorities", testtext.Forms("#\n")["UTF-16BE with mark"] + string(testcert.New(t).PEM), 1, "UTF-16"},
 		{"authorities", "/*\n" + string(testcert.New(t).PEM) + "*/\n", 1, "comments begin with #"},
 	} {
 		n, problems := savedFiles[c.kind]([]byte(c.file))
@@ -171,11 +173,11 @@ func TestDamagedPEM(t *testing.T) {
 	}
 	pair := testcert.New(t).Named("alpha")
 	for cause, damage := range map[string]func(string) string{
-		"no comments":           replace("-----\n", "----- ; a note\n"),
-		"only ASCII":            replace("-----\n", "-----\xa0\n"),
-		"UTF-32":                func(text string) string { return strings.ReplaceAll(text, "", "\x00\x00\x00") },
-		"-----BEGIN is missing": replace("-----BEGIN", ""),
-		"-----END is missing":   replace("-----END", ""),
+		"damaged":            replace("-----\n", "----- ; a note\n"),
+		"is damaged":         replace("-----\n", "-----\xa0\n"),
+		"zero bytes":         func(text string) string { return strings.ReplaceAll(text, "", "\x00\x00\x00") },
+		"no line -----BEGIN": replace("-----BEGIN", ""),
+		"incomplete":         replace("-----END", ""),
 	} {
 		c := &Config{}
 		for _, file := range []*string{&c.TLS.CertFile, &c.TLS.KeyFile, &c.TLS.ClientCAFile} {

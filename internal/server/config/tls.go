@@ -146,9 +146,9 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 	cert, key := read(p.certKey, t.CertFile), read(p.keyKey, t.KeyFile)
 	out := &Certificate{TLS: &tls.Config{MinVersion: tls.VersionTLS13}}
 	if cert != nil && key != nil {
-		pair, err := tls.X509KeyPair(mendPEM(cert), mendPEM(key))
+		pair, damage, err := keyPair(t.CertFile, t.KeyFile, cert, key)
 		if err != nil {
-			problems = append(problems, p.pairProblem(t, cert, key, err))
+			problems = append(problems, p.pairProblem(t, cert, key, damage, err))
 		} else {
 			out.TLS.Certificates = []tls.Certificate{pair}
 			out.Text = certificateText(&pair)
@@ -164,7 +164,7 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 		if data := read(p.caKey, t.ClientCAFile); data != nil {
 			pool, skipped := ReadAuthorities(t.ClientCAFile, data)
 			for _, s := range skipped {
-				if admitsTooMany(s) {
+				if admitsTooMany(s) || pool == nil {
 					s.Severity = Error
 					problems = append(problems, s)
 				} else {
@@ -178,12 +178,9 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 			if t.ClientAuth == clientAuthOptional {
 				out.TLS.ClientAuth = tls.VerifyClientCertIfGiven
 			}
-			if pool == nil && HasExplicitCurve(data) {
+			if pool == nil && len(skipped) == 0 {
 				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error,
-					Text: ExplicitCurveText, Hint: ExplicitCurveHint})
-			} else if pool == nil {
-				problems = append(problems, Problem{File: t.ClientCAFile, Severity: Error,
-					Text: "the file has no certificate authority" + DamageInPEM(data),
+					Text: "the file has no certificate authority",
 					Hint: "add certificates in PEM, each with -----BEGIN CERTIFICATE-----"})
 			}
 			sum := sha256.Sum256(data)
@@ -198,7 +195,7 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 }
 
 // pairProblem finds out which of the two files is wrong.
-func (of purpose) pairProblem(t *TLS, cert, key []byte, err error) Problem {
+func (of purpose) pairProblem(t *TLS, cert, key []byte, damage Problems, err error) Problem {
 	p := Problem{File: t.CertFile, Severity: Error, Text: strings.TrimPrefix(err.Error(), "tls: "), Hint: "write the daemon's certificate in PEM, followed by intermediate certificates"}
 	switch {
 	case strings.Contains(err.Error(), "private key does not match"):
@@ -209,13 +206,11 @@ func (of purpose) pairProblem(t *TLS, cert, key []byte, err error) Problem {
 		p.Hint = fmt.Sprintf("set %s to the certificate, and %s to the key", of.certKey, of.keyKey)
 	case bytes.Contains(key, []byte("ENCRYPTED")):
 		p.File, p.Text, p.Hint = t.KeyFile, "the key has a passphrase, but the daemon needs a key without one", "remove the passphrase: openssl pkey -in "+t.KeyFile+" -out FILE. Let only the daemon's user read FILE"
-	case HasExplicitCurve(cert):
-		p.Text, p.Hint = ExplicitCurveText, ExplicitCurveHint
+	case len(damage) > 0:
+		p = damage[0]
+		p.Severity = Error
 	case strings.Contains(err.Error(), "key"):
 		p.File, p.Hint = t.KeyFile, "write the key in PEM, without a passphrase: -----BEGIN PRIVATE KEY-----"
-		p.Text += DamageInPEM(key)
-	default:
-		p.Text += DamageInPEM(cert)
 	}
 	return p
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"evensong/internal/shared/textfile"
 )
 
 // place is a position in a file. Both numbers count from 1; col counts characters.
@@ -107,12 +109,9 @@ func (r *reader) lex(data []byte) []token {
 	for s := string(data); s != ""; {
 		kind, n := scan(s, separators)
 		afterEqual := len(out) > 0 && out[len(out)-1].value == "="
-		if !afterEqual { // a value may be the path of a network share
-			comment := r.foreignComment(s, separators != "")
-			if comment > 0 {
-				kind = tokenEnd
-				n = comment
-			}
+		if !afterEqual && strings.HasPrefix(s, "//") { // a value may be the path of a network share
+			r.errorf(r.end, commentHint, textfile.OnlyHash)
+			kind, n = tokenEnd, lineLength(s)
 		}
 		t := token{r.end, kind, s[:n]}
 		s = s[n:]

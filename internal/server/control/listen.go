@@ -164,7 +164,6 @@ func (c *Control) Open(h *host.Host) (err error) {
 		if sc.Tokens, err = admin.ReadTokens(a.TokenFile); err != nil {
 			return fmt.Errorf("%w: admin token file: %w", host.ErrConfig, err)
 		}
-		c.warnOf(sc.Tokens)
 	}
 	if a.CertFile != "" {
 		_, err := c.RenewCertificate()
@@ -222,18 +221,7 @@ func (c *Control) ReloadTokens(path string) (changed bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	changed = c.server.SetTokens(tokens)
-	if changed {
-		c.warnOf(tokens)
-	}
-	return changed, nil
-}
-
-// warnOf logs the warnings of a token file.
-func (c *Control) warnOf(tokens *admin.Tokens) {
-	for _, warning := range tokens.Warnings {
-		c.log().Warn("a line of the admin token file probably has a mistake", "reason", warning)
-	}
+	return c.server.SetTokens(tokens), nil
 }
 
 // openSocket makes the Unix socket.

@@ -64,16 +64,12 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		}
 	}
 	if c.Admin.TokenFile != "" {
-		tokens, err := admin.ReadTokens(c.Admin.TokenFile)
+		_, err := admin.ReadTokens(c.Admin.TokenFile)
 		switch {
 		case errors.Is(err, admin.ErrCommentedToken):
 			add(config.Error, "", "AdminTokenFile: %v", err)
 		case err != nil:
 			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
-		default:
-			for _, warning := range tokens.Warnings {
-				add(config.Warning, "until then, the token of this line is valid", "AdminTokenFile: %s", warning)
-			}
 		}
 	}
 	if c.Admin.CertFile != "" && c.Admin.KeyFile != "" {

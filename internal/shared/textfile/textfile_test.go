@@ -15,10 +15,10 @@ import (
 	"evensong/internal/testing/testtext"
 )
 
-func TestLines(t *testing.T) {
+func TestDecode(t *testing.T) {
 	const text = "# Köln 日本 \U0001f600\nkey\n"
 	for name, form := range testtext.Forms(text) {
-		got, err := Lines([]byte(form))
+		got, _, err := Decode([]byte(form))
 		if err != nil || strings.ReplaceAll(string(got), "\r", "") != text {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
@@ -26,23 +26,27 @@ func TestLines(t *testing.T) {
 	wide := testtext.UTF16(Mark+"one\n", binary.LittleEndian)
 	for _, c := range []struct {
 		name, data, want string
+		line             int
 		err              error
 	}{
-		{"empty", "", "", nil},
-		{"only a mark", "\xff\xfe", "", nil},
-		{"Latin-1", "K\xf6ln\n", "K\xf6ln\n", nil},
-		{"CR", "one\rtwo\r", "one\ntwo\n", nil},
-		{"joined files", Mark + "one\n" + Mark + "two\n", "one\ntwo\n", nil},
-		{"joined files in UTF-16", wide + wide, "one\none\n", nil},
-		{"UTF-8 after UTF-16", wide + "three\n", "one\nthree\n", nil},
-		{"newline after UTF-16", wide + "\n", "one\n", nil},
-		{"half a pair", wide + "\x00\xd8a\x00", "one\n\xffa", nil},
-		{"UTF-16 after UTF-8", "one\na\x00", "one\na\x00", ErrZeroBytes},
-		{"UTF-32", "\xff\xfe\x00\x00a\x00\x00\x00", "\x00a\x00", ErrZeroBytes},
+		{name: "empty"},
+		{name: "only a mark", data: "\xff\xfe"},
+		{name: "Latin-1", data: "K\xf6ln\n", want: "K\xf6ln\n"},
+		{name: "U+FFFD in UTF-8", data: Mark + "K\ufffdln\n", want: "K\ufffdln\n"},
+		{name: "CRLF converted twice", data: "one\r\r\n", want: "one\r\r\n"},
+		{name: "joined files", data: Mark + "one\n" + Mark + "two\n", want: "one\ntwo\n"},
+		{name: "joined files in UTF-16", data: wide + wide, want: "one\none\n"},
+		{name: "CR", data: "# one\rtwo\r", line: 1, err: errNotText},
+		{name: "UTF-8 after UTF-16", data: wide + "three\n", line: 2, err: errUTF16},
+		{name: "newline after UTF-16", data: wide + "\n", line: 2, err: errUTF16},
+		{name: "half a pair", data: wide + "\x00\xd8a\x00", line: 2, err: errUTF16},
+		{name: "UTF-16 without a mark", data: wide[2:], line: 1, err: errNotText},
+		{name: "UTF-16 after UTF-8", data: "one\na\x00", line: 2, err: errNotText},
+		{name: "UTF-32", data: "\xff\xfe\x00\x00a\x00\x00\x00", line: 1, err: errNotText},
 	} {
-		got, err := Lines([]byte(c.data))
-		if string(got) != c.want || !errors.Is(err, c.err) {
-			t.Errorf("%s: %q, %v; want %q, %v", c.name, got, err, c.want, c.err)
+		got, line, err := Decode([]byte(c.data))
+		if string(got) != c.want || line != c.line || !errors.Is(err, c.err) {
+			t.Errorf("%s: %q, line %d, %v; want %q, line %d, %v", c.name, got, line, err, c.want, c.line, c.err)
 		}
 	}
 }
@@ -59,15 +63,13 @@ func TestReaderDoesNotWait(t *testing.T) {
 	}
 }
 
-func TestFindMarker(t *testing.T) {
-	for line, want := range map[string]string{
-		"; a": ";", "a;b": ";", "a // b": "//", "a\t/* b */": "/*", "*/": "*/", "--a": "--",
-		"<!-- a -->": "<!--", "REM a": "REM", "a % b": "%", "remote a": "", "%h.log": "", "5% a": "",
-		"http://a": "", "a/*": "", "a--b": "", "-1": "", "": "",
+func TestIsForeignComment(t *testing.T) {
+	for text, want := range map[string]bool{
+		"; a": true, "// b": true, "/* b */": true, "--a": true, "<!-- a -->": true, "REM a": true, "% b": true,
+		"remote a": false, "%h.log": false, "http://a": false, "a/*": false, "a--b": false, "-1": false, "": false,
 	} {
-		got, _ := FindMarker(line)
-		if got != want {
-			t.Errorf("%q: %q, want %q", line, got, want)
+		if got := IsForeignComment(text); got != want {
+			t.Errorf("%q: %v, want %v", text, got, want)
 		}
 	}
 }
@@ -78,14 +80,15 @@ func FuzzReader(f *testing.F) {
 		f.Add([]byte(form))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		OtherEncoding(data)
-		CommentInJSON(data)
-		FindMarker(string(data))
-		text := Decode(data)
-		if orderOf(data) == nil && !bytes.Equal(text, bytes.TrimPrefix(data, []byte(Mark))) {
+		if _, line, err := Decode(data); (err != nil) != (line > 0) {
+			t.Errorf("line %d, %v", line, err)
+		}
+		r := NewReader(bytes.NewReader(data))
+		text, _ := io.ReadAll(r)
+		if !r.IsUTF16() && !bytes.Equal(text, bytes.TrimPrefix(data, []byte(Mark))) {
 			t.Errorf("changed to %q", text)
 		}
-		if !utf8.Valid(data) {
+		if bytes.ContainsRune(data, utf8.RuneError) { // or bytes that are not UTF-8
 			return
 		}
 		for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {

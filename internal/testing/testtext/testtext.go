@@ -22,12 +22,13 @@ func UTF16(text string, order binary.AppendByteOrder) string {
 func Forms(text string) map[string]string {
 	crlf := strings.ReplaceAll(text, "\n", "\r\n")
 	return map[string]string{
-		"UTF-8":                 text,
-		"CRLF":                  crlf,
-		"UTF-8 with mark":       "\ufeff" + crlf,
-		"UTF-16LE with mark":    UTF16("\ufeff"+crlf, binary.LittleEndian),
-		"UTF-16BE with mark":    UTF16("\ufeff"+text, binary.BigEndian),
-		"UTF-16LE without mark": UTF16(text, binary.LittleEndian),
-		"UTF-16BE without mark": UTF16(crlf, binary.BigEndian),
+		"UTF-8":              text,
+		"CRLF":               crlf,
+		"UTF-8 with mark":    "\ufeff" + crlf,
+		"UTF-16LE with mark": UTF16("\ufeff"+crlf, binary.LittleEndian),
+		"UTF-16BE with mark": UTF16("\ufeff"+text, binary.BigEndian),
 	}
 }
+
+// WithoutMark returns text in UTF-16 without a byte order mark, as PowerShell's >> appends it to any file.
+func WithoutMark(text string) string { return UTF16(text, binary.LittleEndian) }
