@@ -15,7 +15,6 @@ import (
 	"os/signal"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -27,6 +26,7 @@ import (
 	"evensong/internal/cli/timing"
 	"evensong/internal/cli/udptest"
 	"evensong/internal/cli/user"
+	"evensong/internal/shared/durable"
 )
 
 // benchRun holds the flags of "evensong bench".
@@ -149,21 +149,15 @@ func (b *benchRun) check(cmd *cobra.Command) error {
 func (b *benchRun) run(cmd *cobra.Command) error {
 	ctx, stop := interruptible(cmd)
 	defer stop()
-	page, err := createPage(b.html)
-	if err != nil {
-		return err
-	}
-	say, clearLine := progressLine(cmd.ErrOrStderr())
-	r, err := b.measure(ctx, cmd.ErrOrStderr(), say)
-	clearLine()
-	if err != nil && ctx.Err() != nil {
-		err = errors.New("interrupted")
-	}
-	if r == nil {
-		dropPage(page)
-		return err
-	}
-	return errors.Join(err, writeBench(cmd, r, page, b.reach.output))
+	return reportBench(cmd, b.html, b.reach.output, func() (*bench.Report, error) {
+		say, clearLine := progressLine(cmd.ErrOrStderr())
+		defer clearLine()
+		r, err := b.measure(ctx, cmd.ErrOrStderr(), say)
+		if err != nil && ctx.Err() != nil {
+			err = errors.New("interrupted")
+		}
+		return r, err
+	})
 }
 
 // measure runs the benchmark, with its own daemons if --ring is set. After an error, the report has the complete loads,
@@ -204,44 +198,38 @@ func bindServers(cmd *cobra.Command, servers *[]string) {
 	completeNoFiles(cmd, "server")
 }
 
-// partSuffix ends the name of an incomplete page, so that the page of an earlier run stays until the new one is
-// complete.
-const partSuffix = ".part"
+// reportBench calls measure, prints its report, and writes the page unless html is empty. A report can come with an
+// error.
+func reportBench(cmd *cobra.Command, html, output string, measure func() (*bench.Report, error)) error {
+	var r *bench.Report
+	var failure error
+	err := writePage(html, func(page io.Writer) error {
+		r, failure = measure()
+		if r == nil {
+			return failure
+		}
+		return r.HTML(page)
+	})
+	if r == nil {
+		return err
+	}
+	return errors.Join(failure, err, writeReport(cmd, r, output))
+}
 
-// createPage opens the file of a page before the measurement, so that an error appears early.
-func createPage(path string) (*os.File, error) {
+// writePage opens the file of a page before it calls write, so that an error appears before the measurement. The page
+// of an earlier run stays until the new one is complete.
+func writePage(path string, write func(io.Writer) error) error {
 	if path == "" {
-		return nil, nil
+		return write(io.Discard)
 	}
-	if old, err := os.Stat(path); err == nil && !old.Mode().IsRegular() {
-		return os.OpenFile(path, os.O_WRONLY, 0) // a pipe or a device; a directory is refused
+	if old, err := os.Stat(path); err != nil || old.Mode().IsRegular() {
+		return durable.Replace(path, path+".part", 0o666, func(f *os.File) error { return write(f) })
 	}
-	return os.Create(path + partSuffix)
-}
-
-// dropPage removes the file of a page without a report.
-func dropPage(page *os.File) {
-	if page != nil {
-		page.Close()
-		if strings.HasSuffix(page.Name(), partSuffix) {
-			os.Remove(page.Name())
-		}
+	f, err := os.OpenFile(path, os.O_WRONLY, 0) // a pipe or a device; a directory is refused
+	if err != nil {
+		return err
 	}
-}
-
-// writeBench prints a report, and writes the page unless it is nil.
-func writeBench(cmd *cobra.Command, r *bench.Report, page *os.File, output string) error {
-	if page != nil {
-		if err := errors.Join(r.HTML(page), page.Close()); err != nil {
-			return err
-		}
-		if path, part := strings.CutSuffix(page.Name(), partSuffix); part {
-			if err := os.Rename(page.Name(), path); err != nil {
-				return err
-			}
-		}
-	}
-	return writeReport(cmd, r, output)
+	return errors.Join(write(f), f.Close())
 }
 
 // writeReport prints a report as JSON or as text.

@@ -32,6 +32,8 @@ other data exists.
 The file is text with one JSON object in each line, so you can compare two exports. You need permission to read the
 space. A key with a time to live is saved with its remaining time. "evensong data check" verifies the file.
 
+-f replaces a file only after the last line. The new file belongs to you, and only you can read it.
+
 No export has the state of a disk machine, which is in the stores of its programs. Let the program save it with
 DiskObject.Backup, and add --without-disk-machines, or set ` + envWithoutDiskMachines + `=true.
 
@@ -64,7 +66,7 @@ func dataExport() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&space, "space", datajson.DefaultSpace, "export only the maps and counters of the space with this `NAME`")
 	cmd.Flags().BoolVar(&all, "all", false, "export all spaces, with their state machines")
-	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write; an existing one is replaced only after the last line")
+	cmd.Flags().StringVarP(&file, "file", "f", "-", "`FILE` to write, or - for the standard output")
 	cmd.Flags().BoolVar(&o.Stale, "stale", false,
 		"export the data of this daemon even without a quorum, or from a damaged directory; it can be stale")
 	cmd.Flags().BoolVar(&o.WithoutUsers, "without-users", false, "leave out etcd's users and roles")
@@ -121,7 +123,7 @@ func dataExport() *cobra.Command {
 			return err
 		})
 		o.Progress.Clear()
-		if err == nil {
+		if err == nil && out.stream == nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "exported %s of %s to %s\n", x.Contents(), what, file)
 		}
 		if err == nil {
@@ -145,7 +147,7 @@ type exportOutput struct {
 	opened *os.File  // the stream, if the command has opened it
 }
 
-// openOutput finds the destination that --file names. It silences the command's other texts if they would end up in the
+// openOutput finds the destination that --file names. It silences the command's notes if they would end up in the
 // same place, because no import would accept the result.
 func openOutput(cmd *cobra.Command, path string) (*exportOutput, error) {
 	out := &exportOutput{path: path}
@@ -176,13 +178,7 @@ func openOutput(cmd *cobra.Command, path string) (*exportOutput, error) {
 		return nil, usage(errors.New("the output already has content, so no import could read this export; " +
 			"use -f FILE, or > in place of >>"))
 	}
-	isShared := func(w io.Writer) bool {
-		return os.SameFile(info, infoOf(w)) || (isTerminal(out.stream) && isTerminal(w))
-	}
-	if path == "-" || isShared(stdout) {
-		cmd.SetOut(io.Discard)
-	}
-	if isShared(stderr) {
+	if os.SameFile(info, infoOf(stderr)) || (isTerminal(out.stream) && isTerminal(stderr)) {
 		cmd.SetErr(io.Discard) // main still prints the error of a failed export
 	}
 	return out, nil

@@ -163,10 +163,6 @@ func (l *longFlood) run(cmd *cobra.Command, fc flood.Config, output string) erro
 	if err := c.Validate(); err != nil {
 		return usage(err)
 	}
-	page, err := createPage(l.html)
-	if err != nil {
-		return err
-	}
 	ctx, stop := interruptible(cmd)
 	defer stop()
 	c.Stop = ctx.Done()
@@ -179,13 +175,14 @@ func (l *longFlood) run(cmd *cobra.Command, fc flood.Config, output string) erro
 		}
 		say("%s", progressText(p))
 	}
-	r, err := bench.Run(context.WithoutCancel(ctx), c)
-	clearLine()
-	if err != nil {
-		dropPage(page)
-		return err
-	}
-	return writeBench(cmd, r, page, output)
+	return reportBench(cmd, l.html, output, func() (*bench.Report, error) {
+		defer clearLine()
+		r, err := bench.Run(context.WithoutCancel(ctx), c)
+		if err != nil {
+			return nil, err
+		}
+		return r, nil
+	})
 }
 
 // floodLines writes the lines of a flood that runs for a time.

@@ -5,67 +5,69 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"cmp"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
+	"time"
 	"unicode"
 
-	"evensong/internal/server/wal"
 	"evensong/internal/shared/dataclient"
+	"evensong/internal/shared/durable"
 	"evensong/internal/shared/errno"
-	"evensong/internal/shared/scratch"
 )
 
+// abandonedAfter is the time without a write after which a partial file counts as that of a killed export.
+const abandonedAfter = 10 * time.Minute
+
 // WriteFile writes a regular file with the content from write. An existing file stays unchanged until the new content
-// is complete and on disk. Only its owner can read the file, because values may be secrets. It first removes the
-// partial files that killed writers of the same path have left.
+// is complete and on disk. Only its owner can read the file, because values may be secrets.
 func WriteFile(path string, write func(io.Writer) error) error {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		path = real
+	} else if target, err := os.Readlink(path); err == nil {
+		return fmt.Errorf("%s is a link to %s, which does not exist; name that file instead", path, target)
 	}
-	partial, err := scratch.CreatePartial(path)
-	if e, ok := errors.AsType[*fs.PathError](err); ok {
-		return &fs.PathError{Op: "write", Path: path, Err: e.Err} // the user does not know the other file
+	dir, prefix := filepath.Dir(path), "."+filepath.Base(path)+".partial-"
+	removeAbandoned(dir, prefix)
+	next := filepath.Join(dir, prefix+rand.Text())
+	err := durable.Replace(path, next, 0o600, func(f *os.File) error {
+		b := bufio.NewWriterSize(f, 1<<20)
+		return cmp.Or(write(b), b.Flush())
+	})
+	if e, ok := errors.AsType[*fs.PathError](err); ok && e.Path == next {
+		e.Op, e.Path = "write", path // the user does not know the other file
+	}
+	if e, ok := errors.AsType[*os.LinkError](err); ok {
+		return fmt.Errorf("cannot replace %s: %w; if the file is mounted, mount its directory instead", path, e.Err)
 	}
 	if err != nil {
 		return err
 	}
-	defer partial.Release()
-	f := partial.File
-	b := bufio.NewWriterSize(f, 1<<20)
-	err = write(b)
-	if err == nil {
-		err = b.Flush()
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if e := f.Close(); err == nil {
-		err = e
-	}
-	if err == nil {
-		err = publish(f.Name(), path)
-	}
-	if err != nil {
-		os.Remove(f.Name())
-	}
-	return err
-}
-
-// publish renames a file within its directory, and writes the name to disk. Not each directory can be synced, so only
-// the error of a failing disk counts there.
-func publish(from, to string) error {
-	dir := wal.Folder(filepath.Dir(to))
-	if err := dir.Rename(filepath.Base(from), filepath.Base(to)); err != nil {
-		return err
-	}
-	if err := dir.Sync(); errno.Is(err, syscall.EIO) {
+	if err := durable.SyncDir(dir); errno.Is(err, syscall.EIO) { // not each directory can be synced
 		return err
 	}
 	return nil
+}
+
+// removeAbandoned removes the partial files that killed exports have left.
+func removeAbandoned(dir, prefix string) {
+	entries, _ := os.ReadDir(dir) // the user may only have the right to write there
+	for _, e := range entries {
+		suffix, found := strings.CutPrefix(e.Name(), prefix)
+		if !found || strings.Contains(suffix, ".") {
+			continue
+		}
+		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
+			_ = os.Remove(filepath.Join(dir, e.Name()))
+		}
+	}
 }
 
 // ToTerminal returns a writer for an export to a terminal. It fails at characters that could control the terminal,

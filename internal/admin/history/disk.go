@@ -10,6 +10,8 @@ import (
 	"io"
 	"io/fs"
 	"os"
+
+	"evensong/internal/shared/durable"
 )
 
 // FileName is the log's file in the state directory.
@@ -131,19 +133,10 @@ func (d *disk) open() error {
 // renew replaces the file. At every moment, either the old or the new one is there.
 func (d *disk) renew(content []byte) error {
 	d.close()
-	next := d.path + ".tmp"
-	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-	if err != nil {
+	return durable.Replace(d.path, d.path+".tmp", 0o600, func(f *os.File) error {
+		_, err := f.Write(content)
 		return err
-	}
-	_, err = f.Write(content)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(next, d.path)
-	}
-	if err != nil {
-		os.Remove(next)
-	}
-	return err
+	})
 }
 
 func (d *disk) failed(err error) {

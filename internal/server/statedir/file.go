@@ -4,6 +4,7 @@ package statedir
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -13,6 +14,7 @@ import (
 	"syscall"
 
 	"evensong/internal/server/wal"
+	"evensong/internal/shared/durable"
 	"evensong/internal/shared/errno"
 )
 
@@ -62,31 +64,16 @@ func writeState(dir, name string, content []byte) error {
 }
 
 // replaceFile is writeState for content that depends on the new file, which still has a temporary path.
-func replaceFile(dir, name string, contentOf func(temporary string) ([]byte, error)) (err error) {
-	f, err := os.CreateTemp(dir, RingFile+".tmp*")
-	if err != nil {
-		return err
-	}
-	defer func() {
-		if err != nil {
-			f.Close()
-			os.Remove(f.Name())
+func replaceFile(dir, name string, contentOf func(temporary string) ([]byte, error)) error {
+	next := filepath.Join(dir, RingFile+".tmp"+rand.Text())
+	err := durable.Replace(filepath.Join(dir, name), next, 0o600, func(f *os.File) error {
+		content, err := contentOf(next)
+		if err == nil {
+			_, err = f.Write(content)
 		}
-	}()
-	content, err := contentOf(f.Name())
+		return err
+	})
 	if err != nil {
-		return err
-	}
-	if _, err = f.Write(content); err != nil {
-		return err
-	}
-	if err = f.Sync(); err != nil {
-		return err
-	}
-	if err = f.Close(); err != nil {
-		return err
-	}
-	if err = wal.Folder(dir).Rename(filepath.Base(f.Name()), name); err != nil {
 		return err
 	}
 	return syncDir(dir)

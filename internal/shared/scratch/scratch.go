@@ -1,7 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Package scratch makes temporary files that the system deletes when they are closed, also after a kill.
-// [Partial] is for a file that must get a name in the end.
 package scratch
 
 import (

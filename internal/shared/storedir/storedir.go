@@ -6,7 +6,6 @@
 package storedir
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -121,16 +120,8 @@ func (n *Notes) Save(dir string) error {
 
 // replace writes the file next, and renames it in one step that survives a power failure.
 func replace(path, next string, write func(io.Writer) error) error {
-	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	err := durable.Replace(path, next, 0o600, func(f *os.File) error { return write(f) })
 	if err != nil {
-		return err
-	}
-	err = cmp.Or(write(f), f.Sync(), f.Close())
-	if err == nil {
-		err = durable.Rename(next, path)
-	}
-	if err != nil {
-		_ = os.Remove(next) // it may fill the disk
 		return err
 	}
 	return durable.SyncDir(filepath.Dir(path))
