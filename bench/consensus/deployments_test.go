@@ -23,7 +23,7 @@ func TestDeploymentFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := setting{Members: 3, Disk: true, Trip: time.Millisecond}
-	if len(d.in) != 4 || d.in[0] != want {
+	if len(d.in) != 3 || d.in[0] != want {
 		t.Errorf("settings %+v", d.in)
 	}
 	limited, err := parseDeployment("5-100mbit")
@@ -31,7 +31,7 @@ func TestDeploymentFlags(t *testing.T) {
 		t.Errorf("limited links: %+v, %v", limited, err)
 	}
 	for _, args := range []string{"-in 3", "-in 3-disk", "-writes 0", "-parts x", "-rate 0", "-system raft",
-		"-in 3-0mbit", "-in 2-100mbit", "-system machine", "-parts latency -sync 5ms", "-parts latency -bytes 0",
+		"-in 3-0mbit", "-in 2-100mbit", "-system machine", "-parts latency -bytes 0",
 		"-in 3--1ms", "-kills 0", "-states 0", "-parts memory -bytes 200"} {
 		err := new(run.Bench).Parse(&deployments{}, strings.Fields(args), io.Discard)
 		if err == nil {
@@ -40,11 +40,11 @@ func TestDeploymentFlags(t *testing.T) {
 	}
 }
 
-func TestConditionsHaveValidFlags(t *testing.T) {
-	for _, c := range conditions {
-		d, err := c.deployments(1)
-		if err != nil || len(d.parts) != 1 || conditionTables[c.part] == nil {
-			t.Errorf("%+v: %v; want valid flags with one part, and a table", c, err)
+func TestLinksHaveValidFlags(t *testing.T) {
+	for _, row := range linkFlags {
+		d, err := onLinks(row, 1)
+		if err != nil || len(d.parts) != 1 || d.in[0].Mbit == 0 {
+			t.Errorf("%s: %v; want valid flags with one part, and a limited link", row, err)
 		}
 	}
 }

@@ -17,7 +17,7 @@ var batchOptions = []replicated.Option{replicated.WithBatchedOperations()}
 var rawCodec replicated.Raw
 
 // openEmbedded starts a daemon in this process. Without a directory, the data is in memory.
-func openEmbedded(ctx context.Context, system, dir string, me int, peers []string) (store, error) {
+func openEmbedded(ctx context.Context, dir string, me int, peers []string) (store, error) {
 	cfg := daemon.Config{Cluster: peers[0], StateDir: dir, DataInMemory: dir == ""}
 	for i, peer := range peers {
 		cfg.Voters = append(cfg.Voters, fmt.Sprint("d", i+1))
@@ -28,12 +28,6 @@ func openEmbedded(ctx context.Context, system, dir string, me int, peers []strin
 	d, err := daemon.Start(ctx, cfg)
 	if err != nil {
 		return nil, err
-	}
-	switch system {
-	case machineName:
-		return openPlain[[]byte](ctx, d.Open, rawCodec)
-	case keyedName:
-		return openPlain[keyedPuts](ctx, d.Open, keyedCodec{})
 	}
 	return openEvensong(ctx, d.Open, d.Dial)
 }

@@ -42,7 +42,6 @@ type setting struct {
 	Disk       bool          // else the data is in memory
 	Trip       time.Duration // round trip between members; zero: loopback, unless Mbit is set
 	Mbit       int           // limit of each link in each direction; zero: none
-	Sync       time.Duration // added to each fsync
 	ValueBytes int           // zero: usualBytes
 }
 

@@ -28,7 +28,7 @@ func TestOverload(t *testing.T) {
 	for callers, want := range map[int]goodput{50: {Succeeded: 100}, 300: {Failed: 300}} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newProgram(queue{turn: make(chan struct{}, 1)}, 0)
-			got := p.overload(t.Context(), callers, 2*time.Second, callDeadline)
+			got := p.overload(t.Context(), callers, 2*time.Second)
 			if math.Abs(got.Succeeded-want.Succeeded) > 1 || math.Abs(got.Failed-want.Failed) > 1 || got.Refusal != "" {
 				t.Errorf("%d callers: %+v, want %+v", callers, got, want)
 			}

@@ -71,11 +71,10 @@ const (
 //
 //	leads                  "true" if updates are fastest from here
 //	values BYTES           use values of this size
-//	syncs TIME             delay each sync of this process
 //	keys ROW N             use so many keys in a load, and put them unless they exist
 //	open ROW CALLERS       prepares a load of etcd's clients: see scenes
 //	run ROW CALLERS TIME   counts the operations of a load
-//	overload N TIME LIMIT  counts the puts of N callers that succeed within LIMIT; 0s: no deadline
+//	overload N TIME        counts the puts of N callers that succeed within callDeadline
 //	close                  ends the streams and leases of a scene
 //	compact                lets Raft take a snapshot
 //	stand OPTION           takes part in an election: see elections
@@ -134,8 +133,8 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	switch args[0] {
 	case evensongName:
 		s, err = openBeside(ctx, args[2])
-	case embeddedName, machineName, keyedName:
-		s, err = openEmbedded(ctx, args[0], args[3], me, strings.Split(args[2], ","))
+	case embeddedName:
+		s, err = openEmbedded(ctx, args[3], me, strings.Split(args[2], ","))
 	case raftName, gatherName, forwardName, pipelineName:
 		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","), timeout)
 	case etcdName, portName, leasedPortName:
@@ -173,8 +172,6 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 	case "values":
 		valueBytes, value = number(0), strings.Repeat("v", number(0))
 		return nil, nil
-	case "syncs":
-		return nil, delaySyncs(duration(0))
 	case "keys":
 		return nil, p.fill(ctx, loadNamed(args[0]), number(1))
 	case "open":
@@ -183,7 +180,7 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 	case "run":
 		return p.rate(ctx, loadNamed(args[0]), number(1), duration(2))
 	case "overload":
-		return p.overload(ctx, number(0), duration(1), duration(2)), nil
+		return p.overload(ctx, number(0), duration(1)), nil
 	case "close":
 		err = p.scene.close()
 		p.scene = nil

@@ -13,9 +13,8 @@ import (
 // The first cell of a table is its name, by which the program picture finds it in the manual.
 const (
 	throughputTable   = "thousand requests a second"
-	localTable        = "% of reads without a round trip"
+	limitedTable      = "thousand writes a second on limited links"
 	linkTable         = "Mbit/s sent, Raft's leader first"
-	loneCallerTable   = "requests a second at the slowest member"
 	usualLatencyTable = "latency in ms, p50 / p99"
 	failoverTable     = "pause in ms"
 	loopbackTable     = "thousands a second on loopback"
@@ -23,7 +22,6 @@ const (
 	serverTable       = "µs of CPU time at the called servers"
 	transactionTable  = "throughput, as a multiple of etcd's"
 	overloadTable     = "successful / failed writes a second"
-	narrowTable       = "successful / failed writes a second on narrow links"
 	leaderTable       = "ms without an application leader"
 	restartTable      = "ms for an update during restarts"
 	memoryTable       = "peaks in MiB"

@@ -12,6 +12,7 @@ import (
 // The kinds of systems.
 const (
 	evensongName = "evensong"
+	embeddedName = "embedded" // of Evensong's kind, with daemons inside the programs
 	raftName     = "raft"
 	gatherName   = "raft-gather"
 	forwardName  = "raft-forward"
@@ -20,13 +21,6 @@ const (
 	// These are daemons of Evensong with etcd's clients. The second kind reads by lease.
 	portName       = "port"
 	leasedPortName = "port-lease"
-)
-
-// These systems are of Evensong's kind, and their programs embed the daemons.
-const (
-	embeddedName = "embedded"
-	machineName  = "machine"      // has the state machine of Raft's members instead of maps
-	keyedName    = "machine-keys" // the same, and its operations and reads name their keys
 )
 
 const etcdPackage = "go.etcd.io/etcd/server/v3"
@@ -39,13 +33,11 @@ type system struct {
 }
 
 func ownSystem(name string) system {
-	if name == embeddedName || isMachine(name) {
+	if name == embeddedName {
 		return system{name: name, kind: evensongName}
 	}
 	return system{name: name, kind: name}
 }
-
-func isMachine(name string) bool { return name == machineName || name == keyedName }
 
 // hasDaemons reports whether the members are separate daemons of Evensong.
 func (s *system) hasDaemons() bool {

@@ -23,7 +23,7 @@ type workload struct {
 	isLopsided         bool // only one member has callers
 }
 
-// usualWrites is the percentage of writes for the hot key, for lone callers, and for the first table of latencies.
+// usualWrites is the percentage of writes for the hot key, and for the first table of latencies.
 const usualWrites = 5
 
 // fewCallers is the number of callers at each member in the row of a moderate load.
@@ -37,9 +37,6 @@ func (w workload) String() string {
 	text := fmt.Sprintf("%d members, %s, %d %%", w.in.Members, link, w.writePercent)
 	if w.in.ValueBytes > 0 {
 		text += fmt.Sprintf(", %d bytes", w.in.ValueBytes)
-	}
-	if w.in.Sync > 0 {
-		text += fmt.Sprintf(", syncs +%g ms", run.Milliseconds(w.in.Sync))
 	}
 	if w.isLopsided {
 		text += ", at one member"
@@ -105,7 +102,7 @@ type step struct {
 func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 	var steps []step
 	// Latencies come first, because an overload leaves garbage and longer timers behind.
-	for _, kind := range []trialMaker{d.latencyTrials, d.loneCallerTrials, d.throughputTrials} {
+	for _, kind := range []trialMaker{d.latencyTrials, d.throughputTrials} {
 		for _, w := range d.workloads(s) {
 			steps = append(steps, step{w, kind})
 		}
@@ -196,10 +193,8 @@ func (d *deployments) systemsOf(name string) (string, []system) {
 		return "Evensong", []system{d.evensong}
 	case raftName:
 		return "Raft", []system{ownSystem(forwardName), ownSystem(pipelineName)}
-	case etcdName:
-		return etcdName, []system{d.etcd}
 	}
-	return name, []system{ownSystem(name)}
+	return etcdName, []system{d.etcd}
 }
 
 func (d *deployments) workloads(s setting) (list []workload) {

@@ -3,7 +3,6 @@
 // Peers measures group messages on one Linux machine. bench/README.md has the methods.
 //
 //	go run -C bench ./peers -parts rings -daemons 4,32,64   # start, latency, throughput and failures of large rings
-//	go run -C bench ./peers -parts groups,clients           # many groups; many clients, and a large group
 //
 // The default part, pairs, needs root. It compares Evensong with corosync's closed process groups, with plain sockets
 // or with itself. Each figure is a ratio of two systems that alternate in the same run, so it does not depend on the
@@ -47,18 +46,15 @@ type options struct {
 	time     time.Duration
 	sweeps   time.Duration
 
-	daemons         []int
-	runs            int
-	groups, clients int
+	daemons []int
+	runs    int
 }
 
 // The values of the flag -parts.
 const (
-	pairsPart   = "pairs"
-	ringsPart   = "rings"
-	startPart   = "start"
-	groupsPart  = "groups"
-	clientsPart = "clients"
+	pairsPart = "pairs"
+	ringsPart = "rings"
+	startPart = "start"
 )
 
 // Ways to send, each measured by itself.
@@ -93,10 +89,8 @@ evensong+binary=PROGRAM. corosync is the best of a sweep over its transports and
 
 func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.parts, "parts", pairsPart, "`PARTS` to measure: pairs (of systems), rings, start (the first row "+
-		"of rings), groups, clients", run.OneOf(pairsPart, ringsPart, startPart, groupsPart, clientsPart))
+		"of rings)", run.OneOf(pairsPart, ringsPart, startPart))
 	run.List(f, &o.daemons, "daemons", "4,32,64", "rings, start: `SIZES` of the rings", run.Between(3, 128))
-	f.IntVar(&o.groups, "groups", 200_000, "groups: their `NUMBER`")
-	f.IntVar(&o.clients, "clients", 5000, "clients: their `NUMBER`; a fifth of them join the large group")
 	f.IntVar(&o.runs, "runs", 3, "`RUNS` of each part except pairs; the result has medians")
 	run.List(f, &o.what, "what", evensong, "`SYSTEMS` to compare", parseSystem)
 	run.List(f, &o.against, "against", corosync, "`SYSTEMS` to compare each of them with: "+systemsHelp, parseSystem)
@@ -118,9 +112,7 @@ func (o *options) Check() error {
 	switch {
 	case o.nodes < 1 || o.nodes > run.MaxMembers:
 		return fmt.Errorf("-nodes %d: want 1 to %d", o.nodes, run.MaxMembers)
-	case o.clients < clientsPerGroup:
-		return fmt.Errorf("-clients %d: want at least %d", o.clients, clientsPerGroup)
-	case min(o.pairs, o.runs, o.groups) < 1 || min(o.time, o.sweeps) <= 0:
+	case min(o.pairs, o.runs) < 1 || min(o.time, o.sweeps) <= 0:
 		return errors.New("numbers and times must be positive")
 	}
 	return nil
@@ -150,13 +142,8 @@ func (b *bench) all(ctx context.Context) {
 
 // runPart has one run of a part that measures Evensong alone.
 func (b *bench) runPart(ctx context.Context, part string, round int) error {
-	switch part {
-	case ringsPart:
-		return b.measureRings(ctx, round, ringRows)
-	case startPart:
+	if part == startPart {
 		return b.measureRings(ctx, round, ringRows[:1])
-	case groupsPart:
-		return b.WithCluster(func(c *run.Cluster) error { return b.measureGroups(ctx, c) })
 	}
-	return b.WithCluster(func(c *run.Cluster) error { return b.measureClients(ctx, c) })
+	return b.measureRings(ctx, round, ringRows)
 }

@@ -25,7 +25,7 @@ func TestFlags(t *testing.T) {
 		"-what evensong+safe,evensong+binary=OLD":             "",
 		"-against evensong,raw-multicast -measure ping,idle":  "",
 		"-what evensong+loss=0.01 -against evensong -nodes 8": "",
-		"-parts rings,groups -daemons 4,128 -runs 1":          "",
+		"-parts rings,start -daemons 4,128 -runs 1":           "",
 
 		"-against evensong,evensong":    "evensong is there twice",
 		"-what evensong+loss=1":         "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
@@ -39,7 +39,6 @@ func TestFlags(t *testing.T) {
 		"-pairs 0":        "numbers and times must be positive",
 		"-runs 0":         "numbers and times must be positive",
 		"-daemons 129":    "want numbers from 3 to 128",
-		"-clients 4":      "-clients 4: want at least 5",
 	} {
 		_, err := parse(strings.Fields(args)...)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
