@@ -95,7 +95,12 @@ func TestMetrics(t *testing.T) {
 
 var update = flag.Bool("update", false, "write the table of docs/metrics.md anew")
 
-// TestMetricsPage: the manual has the table of all metrics from the code, and names no other metric.
+// forDevelopers matches the metrics that only their HELP lines explain.
+var forDevelopers = regexp.MustCompile(`^evensong_(datagram_runs|datagrams_(sent|received|to|loss)|token_r|ring_.*packets|` +
+	`packets?_(sent|received|delivered|recovered|bytes)|.*_calls_|group_address|stream_(dials|queued|drops)|wakeups|` +
+	`recoveries|messages_(withheld|delivered)|input_|tls_handshakes|configuration_segments)`)
+
+// TestMetricsPage: the manual has the table of metrics from the code, and names no other metric.
 func TestMetricsPage(t *testing.T) {
 	const path, head = "../../docs/metrics.md", "\n| metric | meaning |\n| --- | --- |\n"
 	b := readShipped(t, path)
@@ -111,7 +116,9 @@ func TestMetricsPage(t *testing.T) {
 		if m.label != "" {
 			name += "{" + m.label + "}"
 		}
-		table += "| `" + name + "` | " + m.help + " |\n"
+		if !forDevelopers.MatchString(m.name) {
+			table += "| `" + name + "` | " + m.help + " |\n"
+		}
 		// The page recognizes counters by this suffix.
 		if (m.kind == counter) != strings.HasSuffix(m.name, "_total") {
 			t.Errorf("%s: the names of counters end in _total, and no others", m.name)

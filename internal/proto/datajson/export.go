@@ -10,6 +10,14 @@ import (
 )
 
 // An Export returns the entries of a space as lines, page by page. It leaves out entries that end with a session.
+//
+// A client asks for page 1, and then for the next page within a minute, until the response has no "more". The lines
+// follow the JSON of the response. "machines" adds the stored form of state machines. A space with times to live or
+// etcd's keys needs "format":2.
+//
+//	{"id":"8","do":"export","page":1}
+//	{"id":"8","outcome":"done","version":812}
+//	{"map":"limits","key":"eu","value":{"PerSecond":100}}
 type Export struct {
 	view     *data.State
 	space    string

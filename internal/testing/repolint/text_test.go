@@ -30,7 +30,7 @@ func textLines(page []byte) []string {
 const (
 	readmeWords = 800
 	pageWords   = 3000  // each of docs/*.md
-	manualWords = 50000 // all pages for users together, at a release
+	manualWords = 45000 // all pages for users together, at a release
 
 	releaseWords = 600 // each section of the changelog
 )
@@ -198,16 +198,16 @@ func TestTextChecksObject(t *testing.T) {
 	words := func(n int) string { return "# <!-- run -->\n```sh\n```\n| --- |\n" + strings.Repeat("|\tä\n", n) }
 	const code = "```sh\necho code\n```\n\n    sample\n    output\n\n"
 	manual := func(last int) *tree {
-		files := []string{"README.md", words(800), "bench/README.md", words(3200), "clients/c/README.md", words(last)}
+		files := []string{"README.md", words(800), "bench/README.md", words(1200), "clients/c/README.md", words(last)}
 		files = append(files, "docs/wire/a.md", words(3001), "tools/README.md", words(1), "RELEASING.md", words(1))
-		for i := range 15 {
+		for i := range 14 {
 			files = append(files, fmt.Sprintf("docs/%d.md", i), code+words(3000))
 		}
 		return made(files...)
 	}
 	object(t, longManual, []row{
 		{"at the limit", manual(1000), nil},
-		{"sum", manual(1001), []string{"50001 words, want at most 50000"}},
+		{"sum", manual(1001), []string{"45001 words, want at most 45000"}},
 	})
 	object(t, longPages, []row{
 		{"at each limit, with a long manual", manual(1001), nil},

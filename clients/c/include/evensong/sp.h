@@ -1,5 +1,16 @@
 /* SPDX-License-Identifier: Apache-2.0 */
 /* Evensong's C library: group communication through a daemon. Programs written for Spread 4.4 compile unchanged. */
+/*
+ * A signal handler may time out a call with siglongjmp, but only while the call is blocked:
+ *
+ * - If it waited for a message, the next call receives it. If it had read a part of it, the connection ends.
+ * - If it waited for space in the socket buffer, the connection ends, because a part of the message may be sent.
+ * - If it waited for another thread, the connection stays open. An SP_ message may still go out with a later one, whole
+ *   and in order. If you repeat the call, it can arrive twice.
+ *
+ * In the first two cases, call the function again in the same thread: other threads wait until then. After a jump, the
+ * descriptor can stay open although SP_disconnect has ended the connection.
+ */
 #ifndef EVENSONG_SP_H
 #define EVENSONG_SP_H
 

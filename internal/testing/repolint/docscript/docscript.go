@@ -32,6 +32,9 @@
 //	<!-- run checkout -->              the commands run in a copy of the source, and find only daemons that they start
 //	<!-- run ports=4803,4804 -->       a test replaces each of these numbers by a free port, in commands and outputs
 //
+// A block that only sets up or ends the test stands inside its comment, so that readers do not see it. Its first line
+// ends with "hidden", and "-->" follows the block.
+//
 // A block fenced as "sh" is one script without "$ " signs, for readers to copy. Its output is not compared.
 package docscript
 
@@ -148,6 +151,9 @@ var markWord = regexp.MustCompile(`[^\s=]+(="[^"]*"(\s|$)|=\S*)?`)
 
 func parseMark(comment string) (*Block, error) {
 	text, ok := strings.CutSuffix(strings.TrimPrefix(comment, "<!--"), "-->")
+	if !ok {
+		text, ok = strings.CutSuffix(text, " hidden")
+	}
 	words := markWord.FindAllString(text, -1)
 	if !ok || len(words) == 0 || words[0] != "run" {
 		return nil, fmt.Errorf("%q is not a run comment", comment)
