@@ -56,7 +56,11 @@ func readPassword(in io.Reader, prompts io.Writer) (string, error) {
 			fmt.Fprintf(prompts, "warning: the password is not UTF-8, so clients must send the same bytes; "+
 				"otherwise %s\n", textfile.SaveAsUTF8)
 		}
-		return strings.TrimRight(string(text), "\r\n"), err
+		password := strings.TrimRight(string(text), "\r\n")
+		if strings.TrimSpace(password) != password { // as after the echo of Windows
+			fmt.Fprintln(prompts, "warning: the password begins or ends with a space, which clients must send, too")
+		}
+		return password, err
 	}
 	var typed [2]string
 	for i, prompt := range []string{"Password: ", "Repeat it: "} {

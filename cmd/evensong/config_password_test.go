@@ -22,6 +22,10 @@ func TestSavedPasswords(t *testing.T) {
 	if got != "K\xf6ln" || !strings.Contains(said.String(), "not UTF-8") {
 		t.Errorf("Latin-1: %q, %q", got, &said)
 	}
+	got, _ = readPassword(strings.NewReader("Bonn \r\n"), &said)
+	if got != "Bonn " || !strings.Contains(said.String(), "ends with a space") {
+		t.Errorf("a space at the end: %q, %q", got, &said)
+	}
 	got, err := readPassword(strings.NewReader("\xff\xfea\x00\x00\xd8b\x00"), &said)
 	if err == nil {
 		t.Errorf("invalid UTF-16: %q", got)

@@ -311,7 +311,7 @@ func TestBadFiles(t *testing.T) {
 		{strings.Replace(good, "PerSecond", "PerMinute", 1), true, ""},
 		{good + "{}\n", false, "unexpected data after the last line"},
 		{good + good, false, "unexpected data after the last line"},
-		{head + "\n" + rest, false, "line 2: the line is not an entry"},
+		{head + "-\n" + rest, false, "line 2: the line is not an entry"},
 		{head + "\n" + rest, true, ""},
 		{"\ufeff\r\n" + good + "\n", true, ""},
 		{"\ufeff" + good, false, ""},

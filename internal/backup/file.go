@@ -138,7 +138,8 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 				advice.Edited)
 		case err != nil:
 			return advice.Errorf("line %d: %w", n, err)
-		case edited && len(bytes.TrimSpace(line)) == 0:
+		case len(bytes.TrimSpace(line)) == 0:
+			continue // editors add blank lines, so the checksum leaves them out
 		case b.format == "":
 			err = b.begin(line, n)
 		default:
@@ -275,11 +276,9 @@ func (b *backup) begin(line []byte, n int) error {
 	var h struct{ Format, Space string } // the other fields are for people
 	err := json.Unmarshal(line, &h)
 	switch {
-	case len(bytes.TrimSpace(line)) == 0:
-		return advice.Errorf("line %d is blank; if you have edited the file, add %s", n, advice.Edited)
 	case err != nil || !strings.HasPrefix(h.Format, formatKind):
-		return advice.Errorf(`the file is not from %s%s. Line %d must be a JSON object with "format"; `+
-			"unpack a compressed file or an archive first", advice.AnExport, advice.NoSnapshot, n)
+		return advice.Errorf(`the file is not from %s%s. Line %d lacks "format":"%sN"; `+
+			"unpack a compressed file or an archive first", advice.AnExport, advice.NoSnapshot, n, formatKind)
 	case !utf8.Valid(line) && strings.ContainsRune(h.Space, utf8.RuneError):
 		return fmt.Errorf("line %d is not UTF-8; %s", n, textfile.SaveAsUTF8)
 	}

@@ -38,17 +38,16 @@ func TestCausesInExports(t *testing.T) {
 		edited bool
 		want   string
 	}{
-		{entry + "\n", true, `Line 1 must be a JSON object with "format"`},
-		{entry + "\n" + last, false, `Line 1 must be a JSON object with "format"`},
-		{`{"counter":"c","value":1}`, true, `Line 1 must be a JSON object with "format"`},
-		{`{"space":"main","position":8}` + "\n" + entry, true, `Line 1 must be a JSON object with "format"`},
-		{last, true, `Line 1 must be a JSON object with "format"`},
-		{entry[9:] + "\n" + entry + "\n", true, `Line 1 must be a JSON object with "format"`},
-		{"2:" + entry + "\n", true, `Line 1 must be a JSON object with "format"`},
+		{entry + "\n", true, `Line 1 lacks "format"`},
+		{entry + "\n" + last, false, `Line 1 lacks "format"`},
+		{`{"counter":"c","value":1}`, true, `Line 1 lacks "format"`},
+		{`{"space":"main","position":8}` + "\n" + entry, true, `Line 1 lacks "format"`},
+		{last, true, `Line 1 lacks "format"`},
+		{entry[9:] + "\n" + entry + "\n", true, `Line 1 lacks "format"`},
+		{"2:" + entry + "\n", true, `Line 1 lacks "format"`},
 		{head + entry + "\n", false, "if you have cut it, add --edited"},
-		{"\n" + head + entry, false, "line 1 is blank"},
-		{"# a note\n" + head, true, "Line 1 must be"},
-		{"# K\xf6ln\n" + head, true, "Line 1 must be"},
+		{"# a note\n" + head, true, "Line 1 lacks"},
+		{"# K\xf6ln\n" + head, true, "Line 1 lacks"},
 		{head + "; a note\n", true, "line 2: the line"},
 		{head + "/* a note */\n", false, "line 2: the line"},
 		{head + entry + " // a note\n", true, "line 2: the line"},
@@ -70,9 +69,10 @@ func TestCausesInExports(t *testing.T) {
 	}
 }
 
-func TestBlankLinesAfterExport(t *testing.T) {
+func TestBlankLinesInExport(t *testing.T) {
 	file := `{"format":"evensong data 1","space":"main"}` + "\n" + `{"map":"m","key":"k","value":1}` + "\n"
 	file += fmt.Sprintf(`{"entries":1,"sha256":"%x"}`+"\n", sha256.Sum256([]byte(file)))
+	file = "\n" + strings.Replace(file, "\n", "\n \r\n", 1)
 	for rest, isValid := range map[string]bool{"\n": true, "\r\n \n\t": true, "\n{}\n": false} {
 		_, err := read(t, strings.NewReader(file+rest), false)
 		if (err == nil) != isValid {

@@ -97,6 +97,7 @@ func TestFilesOfEtcd(t *testing.T) {
 		"name: secret\nclient-transport-security:\n  key-file: k\npeer-transport-security:\n  cert-file: c\n": {
 			guide,
 		},
+		strings.Repeat("data-dir: secret\n", 2*maxErrors):           {guide},
 		`{"data-dir": "secret"}`:                                    {guide},
 		"Spread_Segment unicast { a 10.0.0.1 }\nETCD_NAME=secret\n": {"variable of etcd: use --name"},
 		"name: a\nlog-level: info\n":                                {"unknown directive"},

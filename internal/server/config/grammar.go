@@ -62,7 +62,7 @@ func (r *reader) errorf(at place, hint, format string, args ...any) {
 
 func (r *reader) tooMany() bool { return r.errors >= maxErrors }
 
-// limit counts the omitted warnings. Of a file with too many errors it leaves only maxErrors errors, and then hint.
+// limit counts the omitted warnings. After too many errors it leaves maxErrors of them and no warning, and adds hint.
 func (r *reader) limit(hint string) {
 	if r.omitted > 0 {
 		r.problems = append(r.problems,
@@ -76,7 +76,7 @@ func (r *reader) limit(hint string) {
 		if p.Severity == Error {
 			kept++
 		}
-		return p.Severity != Error || kept > maxErrors
+		return p.Severity == Warning || p.Severity == Error && kept > maxErrors
 	})
 	r.report(Notice, place{}, hint, "too many errors; only the first %d are shown", maxErrors)
 }
