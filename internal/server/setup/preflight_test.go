@@ -21,7 +21,7 @@ func TestPreflightReadsAdminCertificate(t *testing.T) {
 	}
 	writeFile(t, c.Admin.KeyFile, string(pair.Key[:len(pair.Key)/2]))
 	problems = fmt.Sprint(Preflight(c, 0))
-	if !strings.Contains(problems, "-----END is missing") {
+	if !strings.Contains(problems, "admin.key:1: this block is damaged or incomplete") {
 		t.Errorf("with half a key: %s", problems)
 	}
 }

@@ -79,7 +79,7 @@ var policy = []struct{ name, dir, may string }{
 	{"budget", "internal/server/budget", "shares"},
 	{"web", "internal/admin/web", ""},
 	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
-	{"history", "internal/admin/history", "membership"},
+	{"history", "internal/admin/history", "membership durable"},
 	{"ping", "internal/admin/ping", "packet"},
 	{"scrape", "internal/admin/scrape", ""},
 	{"jitter", "internal/shared/jitter", ""},
