@@ -122,7 +122,7 @@ func (b *backup) read(ctx context.Context, r io.Reader, edited bool) error {
 func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (err error) {
 	sum := sha256.New()
 	var line []byte
-	b.cut = edited
+	b.cut = true
 	for n := 1; ; n++ {
 		line, err = readLine(in, line[:0])
 		isEnd := false
@@ -131,7 +131,7 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 			return errInterrupted
 		case errors.Is(err, io.EOF) && b.format == "":
 			return errors.New("the file is empty")
-		case errors.Is(err, io.EOF) && edited:
+		case errors.Is(err, io.EOF) && (edited || !b.cut):
 			return nil
 		case errors.Is(err, io.EOF):
 			return advice.Errorf("the file is truncated: the last line is missing; if you have cut it, add %s",
@@ -140,6 +140,9 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 			return advice.Errorf("line %d: %w", n, err)
 		case len(bytes.TrimSpace(line)) == 0:
 			continue // editors add blank lines, so the checksum leaves them out
+		case !b.cut && !edited:
+			return advice.Errorf("line %d: unexpected data after the last line; if you have added it, add %s",
+				n, advice.Edited)
 		case b.format == "":
 			err = b.begin(line, n)
 		default:
@@ -155,34 +158,14 @@ func (b *backup) readLines(ctx context.Context, in *bufio.Reader, edited bool) (
 			b.cut = false
 			_, err = parseEnd(line, n)
 		case isEnd:
+			b.cut = false
 			err = b.finish(line, n, hex.EncodeToString(sum.Sum(nil)))
-			if err == nil {
-				err = readRest(ctx, in, n+1)
-			}
-			return err
 		}
 		if err != nil {
 			return err
 		}
 		sum.Write(line)
 	}
-}
-
-// readRest accepts only blank lines, which editors and templates add at the end. The first has the number n.
-func readRest(ctx context.Context, in *bufio.Reader, n int) error {
-	for ; ctx.Err() == nil; n++ {
-		line, err := readLine(in, nil)
-		switch {
-		case errors.Is(err, io.EOF):
-			return nil
-		case len(bytes.TrimSpace(line)) > 0:
-			return advice.Errorf("line %d: unexpected data after the last line; if you have added it, add %s",
-				n, advice.Edited)
-		case err != nil:
-			return advice.Errorf("line %d: %w", n, err)
-		}
-	}
-	return errInterrupted
 }
 
 // lineKind has the fields that tell the other lines from an entry. Their order in a line means nothing.
