@@ -12,9 +12,9 @@ import (
 	"evensong/internal/testing/testlong"
 )
 
-// TestWriteLatency prints a table of bench/README.md. Each digit of a layout is the zone of a daemon, in ring order.
+// TestWriteLatency bounds the latency between zones. Each digit of a layout is the zone of a daemon, in ring order.
 func TestWriteLatency(t *testing.T) {
-	testlong.Test(t, "figures for the manual")
+	testlong.Test(t, "twelve clusters")
 	for _, layout := range []string{"112", "123", "11223", "12312"} {
 		for _, trip := range millis(2, 20, 100) {
 			synctest.Test(t, func(t *testing.T) {

@@ -128,7 +128,7 @@ func TestWideSteady(t *testing.T) {
 	w.judge(widePatience)
 }
 
-// TestWideFigures measures a table of bench/README.md.
+// TestWideFigures measures failovers, latencies and throughput among three distant sites.
 func TestWideFigures(t *testing.T) {
 	if os.Getenv("EVENSONG_E2E_WIDE") == "" {
 		t.Skip("EVENSONG_E2E_WIDE is not set")
