@@ -24,9 +24,7 @@ func TestSmoke(t *testing.T) {
 			"| message | 20 of 100 B | C | ", "| list | 100 keys | port+users | ",
 		},
 		"./features -rounds 1 -scale 0.001 -rows import/100.keys": {"| import | 100 keys | command | "},
-		"./peers -parts start,groups,clients -runs 1 -daemons 3 -groups 100 -clients 50": {
-			"| 3 daemons: simultaneous start", "| 100 groups: pause when all members", "| 10 joins of one group",
-		},
+		"./peers -parts start -runs 1 -daemons 3":                 {"| 3 daemons: simultaneous start"},
 	} {
 		args := append(strings.Fields("run "+command), "-quiet", "-o", "markdown", "-binary", program)
 		out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()

@@ -4,21 +4,20 @@
 //
 //	go run -C bench ./peers -parts rings -daemons 4,32,64   # start, latency, throughput and failures of large rings
 //
-// The default part, pairs, needs root. It compares Evensong with corosync's closed process groups, with plain sockets
-// or with itself. Each figure is a ratio of two systems that alternate in the same run, so it does not depend on the
-// state of the machine.
+// The default part, pairs, needs root. It compares Evensong with corosync's closed process groups, or with itself.
+// Each figure is a ratio of two systems that alternate in the same run, so it does not depend on the state of the
+// machine.
 //
 //	apt-get install corosync libcpg-dev gcc iproute2
 //	go run -C bench ./peers -against corosync -bytes 100,1350,8192,65000   # the best of a sweep over its settings
 //	go run -C bench ./peers -against corosync-udpu -measure load,ping,idle
 //	go run -C bench ./peers -what evensong+safe -against evensong -bytes 100,1350
 //	go run -C bench ./peers -against evensong+binary=OLD                   # two versions
-//	go run -C bench ./peers -against raw-multicast,raw-segment -bytes 1350 # a call for each datagram; for many
 //
 // Each node is a network namespace. Cables connect the nodes to one bridge, which carries multicast. Each system has a
 // network of its own, and both systems of a pair run all the time, one of them idle. Each node has a daemon and a
 // member: a process that sends to all members, itself included, and counts what it receives. Members of Evensong are
-// this program, with the Go client. Members of other systems are in the folder c. They do the same.
+// this program, with the Go client. Members of corosync are in the folder c. They do the same.
 package main
 
 import (

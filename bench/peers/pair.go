@@ -29,7 +29,6 @@ type sample struct {
 	p50, p99 float64 // of own messages: the mean of the members' medians, the worst of their 99th percentiles
 	core     float64 // processor time of all daemons, in percent of one core
 	memory   float64 // MiB of the largest daemon: current if idle, else the peak
-	lost     float64 // share of the messages
 }
 
 // rateFigure is the name of the most important figure.
@@ -153,9 +152,6 @@ func (d *duel) compare(ctx context.Context, bytes int) error {
 				return err
 			}
 			samples[side] = append(samples[side], s)
-			if s.lost > 0.01 {
-				b.Note("%s lost %.0f %% of its messages", d.systems[side].text, 100*s.lost)
-			}
 		}
 		for _, f := range figures[way] {
 			var first, second []float64
@@ -237,11 +233,10 @@ func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes 
 	if _, err := run.Ask(ctx, senders, "stop"); err != nil {
 		return s, err
 	}
-	var received, lost float64
+	var received float64
 	for i, r := range reports {
 		s.rate += float64(r.Received) / r.Seconds / float64(len(reports))
 		received += float64(r.Received)
-		lost += float64(r.Lost)
 		if i < len(senders) {
 			if r.Own == 0 {
 				return s, fmt.Errorf("%s: %w", c.members[i].Name, errNothing)
@@ -252,7 +247,6 @@ func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes 
 	}
 	s.daemons = daemons.Seconds() * 1e6 / received
 	s.cpu = s.daemons + members.Seconds()*1e6/received
-	s.lost = lost / (received + lost)
 	return s, nil
 }
 

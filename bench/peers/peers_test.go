@@ -23,13 +23,13 @@ func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{ // want: part of the error
 		"-against corosync-udpu":                              "",
 		"-what evensong+safe,evensong+binary=OLD":             "",
-		"-against evensong,raw-multicast -measure ping,idle":  "",
+		"-against evensong,corosync-udp -measure ping,idle":   "",
 		"-what evensong+loss=0.01 -against evensong -nodes 8": "",
 		"-parts rings,start -daemons 4,128 -runs 1":           "",
 
-		"-against evensong,evensong":    "evensong is there twice",
-		"-what evensong+loss=1":         "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
-		"-against raw-segment+loss=0.1": `raw-segment+loss=0.1: raw-segment has no option "loss=0.1"`,
+		"-against evensong,evensong":     "evensong is there twice",
+		"-what evensong+loss=1":          "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
+		"-against corosync-udp+loss=0.1": `corosync-udp+loss=0.1: corosync-udp has no option "loss=0.1"`,
 
 		"-what corosync":  "-what corosync: the best of a sweep can only be on the other side",
 		"-against spread": "spread: want one of",
@@ -88,7 +88,7 @@ func TestSweepFails(t *testing.T) {
 
 // TestInterrupt: an interrupt costs the comparison that is measured, and no earlier one.
 func TestInterrupt(t *testing.T) {
-	o, err := parse("-against", "raw-multicast,raw-segment", "-pairs", "9", "-bytes", "100,1350")
+	o, err := parse("-against", "corosync-udp,corosync-udpu", "-pairs", "9", "-bytes", "100,1350")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ type result struct {
 // addPairs adds the row of a figure that two systems have measured in turns.
 func (r *result) addPairs(label []string, first, second []float64) {
 	if slices.Max(first) == 0 || slices.Max(second) == 0 {
-		return // raw sockets have no daemons
+		return // not measured
 	}
 	medians := []string{run.Number(run.Median(first)), run.Number(run.Median(second))}
 	r.pairs = append(r.pairs, slices.Concat(label, medians, summary(run.Ratios(first, second))))

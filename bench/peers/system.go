@@ -31,10 +31,8 @@ type system struct {
 }
 
 const (
-	evensong     = "evensong"
-	corosync     = "corosync" // the best of a sweep
-	rawMulticast = "raw-multicast"
-	rawSegment   = "raw-segment" // multicast with segmentation offload, as daemons use it; at most 1,472 bytes
+	evensong = "evensong"
+	corosync = "corosync" // the best of a sweep
 )
 
 var transports = []string{"knet", "udp", "udpu"}
@@ -45,7 +43,7 @@ func names() []string {
 	for _, t := range transports {
 		all = append(all, corosync+"-"+t)
 	}
-	return append(all, rawMulticast, rawSegment)
+	return all
 }
 
 func parseSystem(text string) (system, error) {
@@ -108,13 +106,10 @@ func (b *bench) startNodes(ctx context.Context, c *cluster, s system, n int) (er
 	if err != nil {
 		return err
 	}
-	switch {
-	case s.name == evensong:
+	if s.name == evensong {
 		err = b.startEvensong(ctx, c, s, n)
-	case strings.HasPrefix(s.name, corosync+"-"):
+	} else {
 		err = b.startCorosync(ctx, c, s, n)
-	default:
-		err = b.startRaw(ctx, c, s, n)
 	}
 	if err == nil {
 		_, err = run.Ask(ctx, c.members, "")
@@ -185,7 +180,7 @@ func (b *bench) startEvensong(ctx context.Context, c *cluster, s system, n int) 
 }
 
 func (b *bench) startCorosync(ctx context.Context, c *cluster, s system, n int) error {
-	member, err := b.compile(ctx, "cpg", "-lcpg")
+	member, err := b.compileMember(ctx)
 	if err != nil {
 		return err
 	}
@@ -244,30 +239,12 @@ func corosyncConf(s system, i, n int) string {
 		"logging {\n    to_stderr: yes\n    to_syslog: no\n    to_logfile: no\n}\nsystem {\n    sched_rr: no\n}\n"
 }
 
-func (b *bench) startRaw(ctx context.Context, c *cluster, s system, n int) error {
-	member, err := b.compile(ctx, "raw")
-	if err != nil {
-		return err
-	}
-	for i := range n {
-		args := []string{member, strings.TrimPrefix(s.name, "raw-"), "239.192.9.1", "7000", fmt.Sprint(i)}
-		for k := range n {
-			args = append(args, testcluster.Address(k))
-		}
-		err = c.member(c.net.In(i, args...)...)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 //go:embed c/*.c c/*.h
 var sources embed.FS
 
-// compile makes a member that is written in C, once.
-func (b *bench) compile(ctx context.Context, name string, libraries ...string) (string, error) {
-	program := filepath.Join(b.Dir, name)
+// compileMember builds corosync's member, once.
+func (b *bench) compileMember(ctx context.Context) (string, error) {
+	program := filepath.Join(b.Dir, "cpg")
 	if _, err := os.Stat(program); err == nil {
 		return program, nil
 	}
@@ -275,6 +252,6 @@ func (b *bench) compile(ctx context.Context, name string, libraries ...string) (
 	if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, sources)); err != nil { // an earlier call may have failed
 		return "", err
 	}
-	args := []string{"-std=c11", "-O2", "-Wall", "-o", program, dir + "/c/load.c", dir + "/c/" + name + ".c"}
-	return program, testcluster.Finish(exec.CommandContext(ctx, "gcc", append(args, libraries...)...))
+	args := []string{"-std=c11", "-O2", "-Wall", "-o", program, dir + "/c/load.c", dir + "/c/cpg.c", "-lcpg"}
+	return program, testcluster.Finish(exec.CommandContext(ctx, "gcc", args...))
 }

@@ -47,7 +47,6 @@ type Report struct {
 	Seconds  float64
 	Received uint64  // messages of all members
 	Own      uint64  // messages of this member
-	Lost     uint64  // only with links that lose messages
 	P50, P99 float64 // microseconds until own messages were back, from the time when each was sent
 }
 

@@ -17,8 +17,7 @@
 // the last message that the sender has received from it, 8 each.
 enum { HEADER = 24 + 8 * MAX_MEMBERS, MAX_BYTES = 1 << 20 };
 
-static const int64_t silence = 10000000000;  // nothing may arrive for so long before a member gives up
-static const int64_t lossy_silence = 10000000; // ... before what is under way counts as lost
+static const int64_t silence = 10000000000; // nothing may arrive for so long before a member gives up
 
 static struct link *way;
 static int me, members;
@@ -30,7 +29,7 @@ static char data[MAX_BYTES];
 
 static uint64_t sent, got[MAX_MEMBERS], acked[MAX_MEMBERS], told[MAX_MEMBERS];
 static int64_t since, last; // nanoseconds: of the mark, of the last message
-static uint64_t count, own, lost;
+static uint64_t count, own;
 static bool refused; // the link took no message the last time
 
 // Times are counted with a relative error below one percent.
@@ -116,11 +115,8 @@ void received(const void *d, size_t size) {
 	memcpy(header, d, HEADER);
 	uint64_t from = header[0], number = header[1];
 	if (from >= (uint64_t)members) die(1, "a message of member %llu", (unsigned long long)from);
-	if (number != got[from] + 1) {
-		if (!way->lossy) die(1, "message %llu of member %llu, want %llu: lost, or not ours", (unsigned long long)number, (unsigned long long)from, (unsigned long long)got[from] + 1);
-		if (number <= got[from]) return;
-		lost += number - got[from] - 1;
-	}
+	if (number != got[from] + 1)
+		die(1, "message %llu of member %llu, want %llu: lost, or not ours", (unsigned long long)number, (unsigned long long)from, (unsigned long long)got[from] + 1);
 	got[from] = number;
 	count++;
 	last = now();
@@ -145,12 +141,12 @@ static void command(char *line) {
 		last = now();
 		puts("sending");
 	} else if (strcmp(line, "mark") == 0) {
-		since = now(), count = own = lost = 0;
+		since = now(), count = own = 0;
 		memset(histogram, 0, sizeof histogram);
 		puts("marked");
 	} else if (strcmp(line, "report") == 0) {
-		printf("{\"Seconds\":%.9f,\"Received\":%llu,\"Own\":%llu,\"Lost\":%llu,\"P50\":%.3f,\"P99\":%.3f}\n", (now() - since) / 1e9,
-			(unsigned long long)count, (unsigned long long)own, (unsigned long long)lost, quantile(0.5), quantile(0.99));
+		printf("{\"Seconds\":%.9f,\"Received\":%llu,\"Own\":%llu,\"P50\":%.3f,\"P99\":%.3f}\n", (now() - since) / 1e9,
+			(unsigned long long)count, (unsigned long long)own, quantile(0.5), quantile(0.99));
 	} else if (strcmp(line, "stop") == 0) {
 		sending = false;
 		stopping = true;
@@ -185,19 +181,13 @@ int load(struct link *l, int m, int n) {
 	for (;;) {
 		// Wait for a message or a command; a moment, if the link took nothing.
 		int64_t wait = 1000000000;
-		if (way->lossy && (sending || stopping) && wait > lossy_silence) wait = lossy_silence;
 		if (refused) wait = 200000;
 		struct timespec timeout = {wait / 1000000000, wait % 1000000000};
 		if (ppoll(fds, 2, &timeout, NULL) < 0 && errno != EINTR) die(1, "poll: %s", strerror(errno));
 		if (fds[0].revents && !commands()) return 0;
 		if (fds[1].revents) way->receive();
 		int64_t t = now();
-		if (way->lossy && t - last > lossy_silence) { // what is under way is lost
-			got[me] = sent;
-			for (int i = 0; i < members; i++) acked[i] = sent;
-		}
 		send_what_may();
-		if (way->flush) way->flush();
 		if (stopping && got[me] == sent) {
 			stopping = false;
 			puts("stopped");

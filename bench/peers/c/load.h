@@ -1,7 +1,7 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// What all members written in C share: the load, its measurement, and the commands on standard input, which are those of
-// run.Member in Go. So what differs between two systems is how messages travel, not how they are sent and counted.
+// The part of corosync's member that does not depend on corosync: the load, its measurement, and the commands on
+// standard input, which are those of run.Member in Go. So both systems send and count in the same way.
 #ifndef LOAD_H
 #define LOAD_H
 
@@ -12,12 +12,9 @@ enum { MAX_MEMBERS = 8, EXIT_CHANGED = 3 };
 
 // A link is a member's way to the others, itself included: each message also comes back to its sender.
 struct link {
-	int fd;     // readable while there is something to receive
-	bool lossy; // messages may be missing; then nothing is said about order either
+	int fd; // readable while there is something to receive
 	// send hands a message over: 1 if it did, 0 if it must be tried again later. It ends the process on errors.
 	int (*send)(const void *data, size_t bytes);
-	// flush sends the messages that send has kept back; NULL if it keeps none.
-	void (*flush)(void);
 	// receive calls received for what is there, and does not wait.
 	void (*receive)(void);
 };
