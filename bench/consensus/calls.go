@@ -39,7 +39,7 @@ func (s *sheet) addLoopback(found rates, systems []system) {
 // compareEtcdClients lets the same client call etcd and Evensong's port.
 func (d *deployments) compareEtcdClients(ctx context.Context) error {
 	port := ownSystem(portName)
-	systems := []system{port, d.etcd, ownSystem(leasedPortName)}
+	systems := []system{port, d.etcd}
 	found, err := d.measureRates(ctx, setting{Members: 3, Disk: true}, systems, etcdLoads)
 	for _, l := range etcdLoads {
 		own, etcd := found.of(l, port), found.of(l, d.etcd)
@@ -49,7 +49,6 @@ func (d *deployments) compareEtcdClients(ctx context.Context) error {
 		d.sheet.addValues(etcdTable, l.title, "etcd, µs", etcd.serverMicros)
 		d.sheet.addValues(etcdTable, l.title, "ratio", run.Ratios(etcd.serverMicros, own.serverMicros))
 	}
-	d.sheet.addServerTimes(found, systems, etcdLoads)
 	return err
 }
 
@@ -66,14 +65,5 @@ func (d *deployments) compareTransactions(ctx context.Context) error {
 			d.sheet.add(entry{Table: transactionTable, Row: l.title, Column: column, Values: ratios, ShowsRange: true})
 		}
 	}
-	d.sheet.addServerTimes(found, systems, transactionLoads)
 	return err
-}
-
-func (s *sheet) addServerTimes(found rates, systems []system, loads []load) {
-	for _, l := range loads {
-		for _, system := range systems {
-			s.addValues(serverTable, l.title, system.name, found.of(l, system).serverMicros)
-		}
-	}
 }

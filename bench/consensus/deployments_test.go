@@ -49,13 +49,6 @@ func TestLinksHaveValidFlags(t *testing.T) {
 	}
 }
 
-func TestSentBytes(t *testing.T) {
-	const devices = "    lo: 1 2 0 0 0 0 0 0 3 4\n    e0: 5 6 0 0 0 0 0 0 7000 8 0\n"
-	if got := parseSentBytes(devices); got != 7000 {
-		t.Errorf("%v bytes, want 7000", got)
-	}
-}
-
 func TestShareOfWrites(t *testing.T) {
 	for _, percent := range []int{1, 5, 50, 99, 100} {
 		isWrite := traffic{WritePercent: percent}.writeChooser()

@@ -8,6 +8,8 @@ import (
 	"flag"
 	"fmt"
 	"strings"
+
+	"evensong/internal/testing/testcluster"
 )
 
 // linkFlags have the rows for limited links, on which Raft is at its best with fewer callers than Evensong.
@@ -40,11 +42,22 @@ func (d *deployments) compareOnLinks(ctx context.Context) error {
 		_, err = inner.Measure(ctx, d.bench.Bench)
 		failed = append(failed, err)
 		for _, e := range inner.sheet.Entries {
-			if e.Table == throughputTable {
-				e.Table = limitedTable
-			}
+			e.Table = limitedTable
 			d.sheet.add(e)
 		}
 	}
 	return errors.Join(failed...)
+}
+
+// limitLinks connects the hosts by a switch, and limits each cable in both directions.
+func limitLinks(w *testcluster.Network, mbit int) error {
+	limit := func(namespace, device string) error {
+		return testcluster.Run("", "tc", "-n", namespace, "qdisc", "add", "dev", device, "root", "tbf",
+			"rate", fmt.Sprint(mbit, "mbit"), "burst", "16kb", "latency", "50ms")
+	}
+	err := w.Connect()
+	for i := 0; i < len(w.Hosts) && err == nil; i++ {
+		err = errors.Join(limit(w.Hosts[i], "e0"), limit(w.Switch, testcluster.Port(i)))
+	}
+	return err
 }

@@ -5,11 +5,11 @@
 // iproute2. bench/README.md has the parts and their methods.
 //
 //	go run -C bench ./consensus deployments -o markdown
-//	go run -C bench ./consensus deployments -parts latency -in 3-1ms -writes 5 -system evensong
+//	go run -C bench ./consensus deployments -parts latency -in 3-20ms -system evensong
 //	go run -C bench ./consensus deployments -parts etcd
 //
 // All members run on this machine. With hashicorp/raft and with the system "embedded", the calling program is the
-// member. With "evensong" it has a separate daemon, and with etcd a server. The systems "port" and "port-lease" are
+// member. With "evensong" it has a separate daemon, and with etcd a server. The system "port" has
 // daemons of Evensong with the clients of etcd.
 //
 // One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds.

@@ -137,7 +137,7 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 		s, err = openEmbedded(ctx, args[3], me, strings.Split(args[2], ","))
 	case raftName, gatherName, forwardName, pipelineName:
 		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","), timeout)
-	case etcdName, portName, leasedPortName:
+	case etcdName, portName:
 		s, err = openEtcd(args[2])
 	}
 	if err != nil {

@@ -12,22 +12,18 @@ import (
 
 // The first cell of a table is its name, by which the program picture finds it in the manual.
 const (
-	throughputTable   = "thousand requests a second"
-	limitedTable      = "thousand writes a second on limited links"
-	linkTable         = "Mbit/s sent, Raft's leader first"
-	usualLatencyTable = "latency in ms, p50 / p99"
-	failoverTable     = "pause in ms"
-	loopbackTable     = "thousands a second on loopback"
-	etcdTable         = "call of etcd's client"
-	serverTable       = "µs of CPU time at the called servers"
-	transactionTable  = "throughput, as a multiple of etcd's"
-	overloadTable     = "successful / failed writes a second"
-	leaderTable       = "ms without an application leader"
-	restartTable      = "ms for an update during restarts"
-	memoryTable       = "peaks in MiB"
+	throughputTable  = "thousand requests a second"
+	limitedTable     = "thousand writes a second on limited links"
+	latencyTable     = "latency in ms, p50 / p99"
+	failoverTable    = "pause in ms"
+	loopbackTable    = "thousands a second on loopback"
+	etcdTable        = "call of etcd's client"
+	transactionTable = "throughput, as a multiple of etcd's"
+	overloadTable    = "successful / failed writes a second"
+	leaderTable      = "ms without an application leader"
+	restartTable     = "ms for an update during restarts"
+	memoryTable      = "peaks in MiB"
 )
-
-func latencyTable(kind, mode string) string { return kind + " in " + mode + " mode, ms" }
 
 // An entry has the measurements for one cell of a table.
 type entry struct {

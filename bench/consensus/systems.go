@@ -18,9 +18,7 @@ const (
 	forwardName  = "raft-forward"
 	pipelineName = "raft-pipeline"
 	etcdName     = "etcd"
-	// These are daemons of Evensong with etcd's clients. The second kind reads by lease.
-	portName       = "port"
-	leasedPortName = "port-lease"
+	portName     = "port" // daemons of Evensong with etcd's clients
 )
 
 const etcdPackage = "go.etcd.io/etcd/server/v3"
@@ -40,9 +38,7 @@ func ownSystem(name string) system {
 }
 
 // hasDaemons reports whether the members are separate daemons of Evensong.
-func (s *system) hasDaemons() bool {
-	return s.name == evensongName || s.name == portName || s.name == leasedPortName
-}
+func (s *system) hasDaemons() bool { return s.name == evensongName || s.name == portName }
 
 // buildEtcd returns the path of the server. etcd.mod pins its version, and the go command caches the executable.
 func buildEtcd(ctx context.Context) (string, error) {

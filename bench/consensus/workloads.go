@@ -23,7 +23,7 @@ type workload struct {
 	isLopsided         bool // only one member has callers
 }
 
-// usualWrites is the percentage of writes for the hot key, and for the first table of latencies.
+// usualWrites is the percentage of writes for the hot key, and for the latencies.
 const usualWrites = 5
 
 // fewCallers is the number of callers at each member in the row of a moderate load.
@@ -49,8 +49,6 @@ func (w workload) String() string {
 	}
 	return text
 }
-
-func (w workload) isUsual() bool { return w.writePercent == usualWrites && w.keys > 1 }
 
 // A side is a product with one way to read.
 type side struct {
@@ -80,16 +78,13 @@ const (
 	quorumMode = "quorum"
 )
 
-func (s side) mode() string {
-	if s.isLeased {
-		return leaseMode
-	}
-	return quorumMode
-}
-
 // column names the members of a side that have a role, or all of them for the empty role.
 func (s side) column(role string) string {
-	return strings.TrimSpace(s.product+" "+role) + ", " + s.mode()
+	mode := quorumMode
+	if s.isLeased {
+		mode = leaseMode
+	}
+	return strings.TrimSpace(s.product+" "+role) + ", " + mode
 }
 
 // A step measures one row of one kind.
@@ -102,13 +97,13 @@ type step struct {
 func (d *deployments) compareLoads(ctx context.Context, s setting) error {
 	var steps []step
 	// Latencies come first, because an overload leaves garbage and longer timers behind.
-	for _, kind := range []trialMaker{d.latencyTrials, d.throughputTrials} {
-		for _, w := range d.workloads(s) {
-			steps = append(steps, step{w, kind})
-		}
+	if d.has(latencyPart) && s == d.in[0] {
+		steps = append(steps, step{workload{s, usualWrites, d.keys, 0, d.isLopsided}, d.latencyTrials})
 	}
-	if s == d.in[0] && slices.Contains(d.writes, 100) && d.hasAllRows() {
-		steps = append(steps, step{workload{s, 100, d.keys, fewCallers, d.isLopsided}, d.throughputTrials})
+	if d.has(throughputPart) {
+		for _, w := range d.workloads(s) {
+			steps = append(steps, step{w, d.throughputTrials})
+		}
 	}
 	return d.retrySteps(ctx, steps, func(rest []step) (int, error) { return d.takeSteps(ctx, s, rest) })
 }
@@ -197,11 +192,16 @@ func (d *deployments) systemsOf(name string) (string, []system) {
 	return etcdName, []system{d.etcd}
 }
 
+// workloads returns the rows of a setting in the table of throughputs.
 func (d *deployments) workloads(s setting) (list []workload) {
+	hasExtraRows := s == d.in[0] && d.hasAllRows()
 	for _, percent := range d.writes {
 		list = append(list, workload{s, percent, d.keys, 0, d.isLopsided})
-		if percent == usualWrites && s == d.in[0] && d.hasAllRows() {
+		if hasExtraRows && percent == usualWrites {
 			list = append(list, workload{s, percent, 1, 0, d.isLopsided})
+		}
+		if hasExtraRows && percent == 100 {
+			list = append(list, workload{s, percent, d.keys, fewCallers, d.isLopsided})
 		}
 	}
 	return list

@@ -23,9 +23,7 @@ const (
 )
 
 // omittedTables matches the names of the measured tables that these two pages do not print.
-var omittedTables = regexp.MustCompile(
-	`^(reads|writes) in (lease|quorum) mode|^µs of CPU time|^Mbit/s sent` +
-		`|^ms for an update during restarts|^peaks in MiB`)
+var omittedTables = regexp.MustCompile(`^ms for an update during restarts|^peaks in MiB`)
 
 func main() {
 	log.SetFlags(0)
