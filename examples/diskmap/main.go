@@ -13,12 +13,12 @@
 //	call 127.0.0.1:8012/backup -o map.backup
 //	call 127.0.0.1:8013/restore -T map.backup
 //
-// The example in examples/sqlite also shows request IDs.
+// The ledger in examples/sqlite also shows request IDs.
 package main
 
 import (
 	"context"
-	"encoding/json"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"log"
@@ -108,7 +108,10 @@ var errNotOpen = errors.New("the map is not open yet")
 
 func (m *member) post(w http.ResponseWriter, r *http.Request) {
 	var c change
-	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 512<<10)).Decode(&c)
+	err := json.UnmarshalRead(http.MaxBytesReader(w, r.Body, 512<<10), &c) // exactly one value, in UTF-8
+	if err == nil && len(c) == 0 {
+		err = errors.New("the request names no key")
+	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return

@@ -167,7 +167,12 @@ func TestRestart(t *testing.T) {
 	stop := start()
 	await(t, "POST", url, `{"color": "blue", "size": "9"}`, http.StatusOK)
 	await(t, "POST", url, `{"size": null}`, http.StatusOK)
-	await(t, "POST", url, `["color"]`, http.StatusBadRequest)
+	for _, bad := range []string{
+		`["color"]`, ``, `{}`, `null`, `{"color": "red"} {"size": "8"}`, "{\"color\": \"gr\xfcn\"}",
+		`{"color": "red", "color": "green"}`,
+	} {
+		await(t, "POST", url, bad, http.StatusBadRequest)
+	}
 	backup := await(t, "GET", "http://"+address+"/backup", "", http.StatusOK)
 	await(t, "POST", url, `{"color": "red", "size": "8"}`, http.StatusOK)
 	await(t, "PUT", "http://"+address+"/restore", backup, http.StatusOK)
