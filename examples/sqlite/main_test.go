@@ -5,20 +5,16 @@ package main
 import (
 	"bufio"
 	"context"
-	"database/sql"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 
-	"evensong/examples/sqlite/store"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
@@ -29,33 +25,27 @@ type site struct {
 	address map[string]string
 	stop    map[string]func()
 	members string
+	version int // of the program that start runs
 }
 
 // newSite starts no member.
 func newSite(t *testing.T) *site {
 	t.Chdir(t.TempDir())
-	t.Setenv("SQL_KEY", strings.Repeat("0123456789abcdef", 4))
+	t.Setenv("LEDGER_KEY", strings.Repeat("0123456789abcdef", 4))
 	members := fmt.Sprintf("a=%v,b=%v,c=%v", testport.Addr(t), testport.Addr(t), testport.Addr(t))
-	return &site{t, map[string]string{}, map[string]func(){}, members}
-}
-
-func (s *site) must(err error) {
-	s.t.Helper()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	return &site{t, map[string]string{}, map[string]func(){}, members, len(migrations)}
 }
 
 func (s *site) start(names ...string) {
 	for _, name := range names {
 		cfg, err := configure(name, s.members)
-		s.must(err)
+		must(s.t, err)
 		cfg.AdminSocket, cfg.TokenTimeout = false, testwait.TokenTimeout
-		address := testport.Addr(s.t).String()
+		address, known := testport.Addr(s.t).String(), migrations[:s.version]
 		ctx, cancel := context.WithCancel(s.t.Context())
 		var running sync.WaitGroup
 		running.Go(func() {
-			err := run(ctx, cfg, 0, address)
+			err := run(ctx, cfg, known, address)
 			if ctx.Err() == nil {
 				s.t.Errorf("%s has ended: %v", name, err)
 			}
@@ -99,104 +89,167 @@ func (s *site) await(member, request, body, want string) string {
 	return got[len("200 "):]
 }
 
-func statement(id, text string) string {
-	b, _ := json.Marshal(store.Statement{ID: id, SQL: text})
-	return string(b)
+// do performs an operation, and repeats it only while its outcome is open.
+func (s *site) do(member, body, want string) {
+	s.t.Helper()
+	var got string
+	testwait.Until(s.t, func() bool {
+		got = s.try(testwait.Context(s.t), member, "POST /do", body)
+		return strings.HasPrefix(got, "2") || strings.HasPrefix(got, "4")
+	}, func() string { return got })
+	if !strings.HasPrefix(got, want) {
+		s.t.Errorf("%.100q at %s: got %q, want %q", body, member, got, want)
+	}
 }
 
-func (s *site) expectRows(want string) {
+func opening(number, balance int64) string {
+	return fmt.Sprintf(`{"ID": "open-%d", "Open": {"Number": %[1]d, "Balance": %d}}`, number, balance)
+}
+
+func payment(id string, from, to, amount int64) string {
+	return fmt.Sprintf(`{"ID": %q, "Transfer": {"From": %d, "To": %d, "Amount": %d}}`, id, from, to, amount)
+}
+
+const (
+	probe    = "GET /evensong/readyz?data=true&first=false&machines=true"
+	balances = `{"SQL": "SELECT balance FROM accounts ORDER BY id"}`
+)
+
+func (s *site) expect(query, want string) {
 	s.t.Helper()
 	for name := range s.address {
-		got := s.await(name, "POST /query", statement("", "SELECT n FROM t"), "200")
+		got := s.await(name, "POST /query", query, "200")
 		if got != want+"\n" {
 			s.t.Fatalf("%s has the rows %s, want %s", name, got, want)
 		}
 	}
 }
 
-const probe = "GET /evensong/readyz?data=true&first=false&machines=true"
+func TestRequests(t *testing.T) {
+	s := newSite(t)
+	s.start("a", "b", "c")
+	const x, y = 1234567890123456789, 1234567890123456790 // equal as float64
+	s.do("a", opening(x, math.MaxInt64), "200")
+	s.do("b", opening(y, 1), "200")
+	s.do("c", payment("1", x, y, math.MaxInt64), "422 the balance would overflow")
+	s.do("a", payment("2", x, y, 1<<53+1), "200")
+	s.do("b", payment("2", x, y, 1<<53+1), "200")
+	s.do("c", payment("2", x, y, 1<<53), "409 the ID belongs to another operation")
+	good := payment("3", x, y, 1)
+	for _, bad := range []string{
+		"", "{}", "null", good + good, good + "x", good[:len(good)-1], payment("", x, y, 1), `{"ID": "3"}`,
+		`{"ID": "3", "Open": null}`, `{"ID": "3", "Open": {}, "Transfer": {}}`, `{"ID": "3", "ID": "4", "Open": {}}`,
+		`{"ID": "3", "Open": {"Number": 3, "Name": "Ada"}}`, `{"ID": "3", "Open": {"Number": 3.5}}`,
+		`{"ID": "3", "Open": {"Number": 9223372036854775808}}`, good + strings.Repeat(" ", 64<<10),
+		"{\"ID\": \"3\", \"Open\": {\"Number\": 3, \"Owner\": \"M\xfcller\"}}",
+	} {
+		s.do("a", bad, "400")
+	}
+	s.expect(balances, "[[9214364837600034814],[9007199254740994]]")
+	s.expect(`{"SQL": "SELECT id, ? / 2, ? / 2, ?, ? FROM accounts WHERE id = ?;",
+		"Args": [3, 3.0, "Müller;", null, 1234567890123456790]}`, `[[1234567890123456790,1,1.5,"Müller;",null]]`)
+	for _, bad := range []string{
+		"{}", "null", balances + balances, `{"Text": "SELECT 1"}`, `{"SQL": "DELETE FROM accounts"}`,
+		`{"SQL": "SELECT ?", "Args": [9223372036854775808]}`, `{"SQL": "SELECT ?", "Args": [[1]]}`,
+		`{"SQL": "SELECT ?"}`, `{"SQL": "SELECT 9e999"}`,
+	} {
+		s.await("a", "POST /query", bad, "400")
+	}
+}
 
 func TestRestore(t *testing.T) {
 	s := newSite(t)
 	s.start("a", "b", "c")
-	s.await("a", "POST /exec", statement("1", "CREATE TABLE t (n UNIQUE); INSERT INTO t VALUES (7)"), `200 {"Rows":1}`)
-	s.await("b", "POST /exec", statement("2", "INSERT INTO t VALUES (7)"), "400 SQLite's code 19")
-	s.await("b", "POST /exec", `{"Text": "SELECT 1"}`, "400")
+	s.do("a", opening(1, 7), "200")
 	backup := s.await("c", "GET /backup", "", "200")
-	s.await("c", "POST /exec", statement("3", "INSERT INTO t VALUES (8)"), "200")
+	s.do("c", opening(2, 8), "200")
 	for _, bad := range []string{"", "SQLite format 3", backup[:len(backup)-1]} {
 		s.await("a", "PUT /restore", bad, "400")
 	}
-	s.expectRows("[[7],[8]]")
+	s.expect(balances, "[[7],[8]]")
 
 	s.stop["c"]()
 	s.await("a", "PUT /restore", backup, "200")
 	s.start("c")
-	s.expectRows("[[7]]")
-	s.await("c", "POST /exec", statement("3", "INSERT INTO t VALUES (9)"), "200")
-	s.expectRows("[[7],[9]]")
+	s.expect(balances, "[[7]]")
+	s.do("c", opening(2, 9), "200") // the restore has also freed this ID
+	s.expect(balances, "[[7],[9]]")
 	s.await("c", probe, "", "200")
 }
 
 // A download that breaks off must not end like a complete one.
 func TestBrokenDownload(t *testing.T) {
 	s := newSite(t)
+	const large = "; INSERT INTO accounts SELECT value, hex(zeroblob(8e6)), 0 FROM json_each('[1, 2]')"
+	must(t, create("ledger-a/store", migrations[0]+large)) // more than the sockets hold
 	s.start("a", "b", "c")
-	const large = "CREATE TABLE t AS SELECT zeroblob(16e6) FROM json_each('[1, 2]')" // more than the sockets hold
-	s.await("a", "POST /exec", statement("1", large), "200")
+	s.await("a", "POST /adopt/a", "", "200")
+	s.await("a", "POST /query", balances, "200")
 	c, err := net.Dial("tcp", s.address["a"])
-	s.must(err)
+	must(t, err)
 	defer func() { _ = c.Close() }()
 	_, err = io.WriteString(c, "GET /backup HTTP/1.1\r\nHost: a\r\n\r\n")
-	s.must(err)
+	must(t, err)
 	response, err := http.ReadResponse(bufio.NewReader(c), nil)
-	s.must(err)
-	s.must(c.(*net.TCPConn).CloseWrite()) // this ends the context of the request, but the answer can continue
+	must(t, err)
+	must(t, c.(*net.TCPConn).CloseWrite()) // this ends the context of the request, but the answer can continue
 	n, err := io.Copy(io.Discard, response.Body)
 	if err == nil && n < 32e6 {
 		t.Errorf("%d bytes look like a complete backup", n)
 	}
 }
 
-// placeFile puts the file of another program at a member.
-func (s *site) placeFile(member string) {
-	dir := filepath.Join("sql-"+member, "store")
-	s.must(errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o700)))
-	db, err := sql.Open("sqlite3", filepath.Join(dir, "db.sqlite"))
-	s.must(err)
-	_, err = db.Exec("CREATE TABLE t (n); INSERT INTO t VALUES (7)")
-	s.must(errors.Join(err, db.Close()))
-}
-
 func TestAdopt(t *testing.T) {
 	s := newSite(t)
-	s.placeFile("a")
+	must(t, createOld("ledger-a/store"))
 	s.start("a", "b", "c")
 	s.await("c", "POST /adopt/a", "", "200")
-	s.expectRows("[[7]]")
+	s.expect(balances, "[[7]]")
 
-	// The daemon of a member with a refused store keeps running.
+	// The daemon of a member with a refused store keeps running, so it makes the quorum while b is absent.
 	s.stop["c"]()
-	s.placeFile("c")
+	must(t, os.RemoveAll("ledger-c/store"))
+	must(t, createOld("ledger-c/store"))
 	s.start("c")
 	s.await("c", probe, "", "503")
-	s.await("a", "POST /exec", statement("1", "INSERT INTO t VALUES (9)"), "200")
-	s.await("c", "GET /stores", "", `200 [{"Name":"a"`)
-	s.await("c", "POST /query", statement("", "SELECT n FROM t"), "503")
+	s.stop["b"]()
+	s.do("a", opening(2, 9), "200")
+	s.await("c", "POST /query", balances, "503")
+	s.start("b")
 	s.stop["c"]()
-	s.must(os.RemoveAll("sql-c/store"))
+	must(t, os.RemoveAll("ledger-c/store"))
 	s.start("c")
-	s.expectRows("[[7],[9]]")
+	s.expect(balances, "[[7],[9]]")
 	s.await("c", probe, "", "200")
 }
 
-// SQLite reports the end of a sequence as a full disk, which must not stop the members.
-func TestRefusalStopsNoMember(t *testing.T) {
+// A migration waits for the last member, and a program without it cannot serve afterwards.
+func TestRollingUpgrade(t *testing.T) {
 	s := newSite(t)
+	restart := func(name string, version int) {
+		s.stop[name]()
+		s.version = version
+		s.start(name)
+	}
+	const state = `{"SQL": "SELECT migrations, balance FROM replication, accounts WHERE accounts.id = 2"}`
+	s.version = 1
 	s.start("a", "b", "c")
-	s.await("a", "POST /exec", statement("1", `CREATE TABLE t (n INTEGER PRIMARY KEY AUTOINCREMENT);
-		INSERT INTO t VALUES (7); UPDATE sqlite_sequence SET seq = 9223372036854775807`), "200")
-	s.await("a", "POST /exec", statement("2", "INSERT INTO t VALUES (NULL)"), "400 SQLite's code 13")
-	s.await("c", "POST /exec", statement("3", "INSERT INTO t VALUES (8)"), "200")
-	s.expectRows("[[7],[8]]")
+	s.do("a", opening(1, 100), "200")
+	s.do("a", opening(2, 0), "200")
+	backup := s.await("a", "GET /backup", "", "200")
+	for i, name := range []string{"a", "b", "c"} {
+		restart(name, 2)
+		s.do(name, payment(name, 1, 2, 1), "200")
+		s.expect(state, []string{"[[1,1]]", "[[1,2]]", "[[2,3]]"}[i])
+	}
+	restart("c", 1)
+	s.do("a", payment("late", 1, 2, 1), "200")
+	s.await("c", probe, "", "503")
+	s.await("c", "POST /query", state, "503")
+	restart("c", 2)
+	s.expect(`{"SQL": "SELECT request FROM transfers ORDER BY n"}`, `[["c"],["late"]]`)
+
+	s.await("b", "PUT /restore", backup, "200") // it lacks the migration
+	s.do("b", payment("again", 1, 2, 5), "200")
+	s.expect(state, "[[2,5]]")
 }

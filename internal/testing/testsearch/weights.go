@@ -40,7 +40,6 @@ var weights = []row{
 	packages(2, "replicated", "internal/machines", "vsync", "internal/shared/statecodec", "internal/shared/backlog"),
 	{2, []string{"replicated"}, []string{"TestBatchFaults"}},
 	{0, []string{"cmd/evensong"}, []string{"TestDoors"}},                               // needs a real clock, so the step suites has it
-	{0, []string{"examples/sqlite/store"}, []string{"TestMembersAgree"}},               // another module, which needs cgo
 	{0, []string{"internal/proto/transfer"}, []string{"TestSearchWithoutFirstUpdate"}}, // exhaustive
 	{0, []string{"internal/sim"}, []string{"TestSeeds", "TestPlanted"}},                // these only replay known schedules
 }
