@@ -25,8 +25,7 @@ import (
 	"evensong/internal/testing/testcluster"
 )
 
-// sqlPatience bounds each wait. It suffices for a transfer of some GiB on a busy machine.
-const sqlPatience = 5 * time.Minute
+const sqlPatience = 5 * time.Minute // bounds each wait; it suffices for a transfer of some GiB on a busy machine
 
 // A sqlCluster has three processes of examples/sqlite on loopback. Each is an embedded member with a disk machine.
 type sqlCluster struct {
@@ -172,14 +171,15 @@ func sqlTransfer(id, from, to int, amount int64, memoBytes int) string {
 		id, from, to, amount, strings.Repeat("x", memoBytes))
 }
 
-// pay sends a transfer to any member, and reports whether it has got an answer. Each tenth one lacks the funds.
+// pay sends a transfer to any member, and reports whether it has got an answer. Each tenth one lacks the funds,
+// so its memo fills the log, but not the stores.
 func (c *sqlCluster) pay(n int) bool {
-	amount, want := int64(n), http.StatusOK
+	amount, memoBytes, want := int64(n), 0, http.StatusOK
 	if n%10 == 0 {
-		amount, want = 1<<62, http.StatusUnprocessableEntity
+		amount, memoBytes, want = 1<<62, 20<<10, http.StatusUnprocessableEntity
 	}
-	body := sqlTransfer(n, 1+n%sqlAccounts, 1+(n+1+n%7)%sqlAccounts, amount, 2048) // the memo fills the log
-	status, _, err := c.call(rand.N(3), "POST /do", body)
+	from, to := 1+n%sqlAccounts, 1+(n+1+n%7)%sqlAccounts
+	status, _, err := c.call(rand.N(3), "POST /do", sqlTransfer(n, from, to, amount, memoBytes))
 	if status != want && status != 0 && status != http.StatusServiceUnavailable {
 		c.t.Errorf("transfer %d has the status %d: %v", n, status, err)
 	}
