@@ -261,7 +261,7 @@ func TestSQLiteKills(t *testing.T) {
 		writers.Go(func() {
 			for ctx.Err() == nil {
 				c.payAndRead(ctx)
-				time.Sleep(rand.N(40 * time.Millisecond))
+				time.Sleep(rand.N(80 * time.Millisecond))
 			}
 		})
 	}
