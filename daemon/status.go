@@ -133,10 +133,8 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	for _, name := range all.Late {
 		s.Late = append(s.Late, long(name))
 	}
-	findings := slices.Concat(all.TooOldFindings(), all.StreamFindings(), all.TimerFindings(), all.LateFindings(),
-		all.FarFindings(), all.UnlistedFindings(d.reader), all.DataFindings(d.reader))
-	for _, f := range findings {
-		s.Problems = append(s.Problems, withLongNames(f.Text+"; "+f.Next))
+	for _, f := range all.ProgramFindings(d.reader) {
+		s.Problems = append(s.Problems, withLongNames(f.String()))
 	}
 	for _, text := range d.host.Control().Machines.Texts() {
 		s.Problems = append(s.Problems, termsafe.Escape(text))

@@ -122,7 +122,7 @@ func TestStatusCheck(t *testing.T) {
 	serve("a", "--admin-listen", tcp, "--admin-token-file", token)
 	for _, way := range ways {
 		await(0, "", way...)
-		await(1, "a: updates of replicated data are waiting", append(way, "--check")...)
+		await(1, "a: updates are waiting", append(way, "--check")...)
 		await(1, "a cannot commit", append(way, "--check-commits")...)
 	}
 	serve("b")

@@ -235,7 +235,7 @@ func TestCommandsInPod(t *testing.T) {
 	k.stop(2, syscall.SIGKILL)
 	k.stop(1, syscall.SIGKILL)
 	pod.shows("evensong kv put limits/eu 1 --timeout 1s", 5, name+"-1", name+"-2", "!~")
-	pod.shows("evensong doctor", 1, "updates of replicated data are waiting")
+	pod.shows("evensong doctor", 1, "updates are waiting")
 	pod.shows("evensong data recover --from "+name+"-0 --yes", 0, "recovered")
 }
 

@@ -2,7 +2,11 @@
 
 package api
 
-import "time"
+import (
+	"fmt"
+	"slices"
+	"time"
+)
 
 // ExpiryWarning describes the certificate that needs a renewal first. Beside a short-lived certificate, that can be an
 // authority which ends later.
@@ -36,16 +40,40 @@ type RefusedFiles struct {
 	UnknownAuthority bool `json:"unknown_authority,omitempty"`
 }
 
-// Finding describes the refusal and its remedy.
-func (r RefusedFiles) Finding() Finding {
-	f := Finding{
-		Text: "the files for " + r.Setting + " differ from the certificate in use: " + r.Reason,
-		Next: "fix this before you restart the daemon; it retries the files by itself",
+// judgeCertificates reports the files that a daemon refuses, and the certificates that end soon.
+func judgeCertificates(s *Status, now time.Time) (out []Finding) {
+	for _, r := range s.RefusedFiles {
+		const format = "the files for %s differ from the certificate in use: %s"
+		f := KindNotInUse.says(format, r.Setting, r.Reason).
+			next("fix this before you restart the daemon; it retries the files by itself")
+		if r.UnknownAuthority {
+			f = KindAuthority.says(format, r.Setting, r.Reason)
+		}
+		out = append(out, f)
 	}
-	if r.UnknownAuthority {
-		f.Failure = true
-		f.Next = "get the certificate from an authority in PeerCA, or add its authority to PeerCA at all daemons. " +
-			"Until then, do not restart this daemon"
+	judgeEnd := func(which, setting string, t *TLSState, expired Kind) {
+		w, isEnding := t.Ending(now)
+		if !isEnding {
+			return
+		}
+		which = fmt.Sprintf("%s %q", which, t.Certificate)
+		if w.Authority != "" {
+			which = "certificate of the " + w.Authority
+		}
+		k, verb, layout := KindExpiring, "ends", time.DateOnly
+		if now.After(w.Expires) {
+			k, verb = expired, "expired"
+		}
+		if w.Expires.Sub(now).Abs() < 24*time.Hour {
+			layout += " at 15:04 MST"
+		}
+		f := k.says("the %s %s on %s", which, verb, w.Expires.UTC().Format(layout))
+		if slices.ContainsFunc(s.RefusedFiles, func(r RefusedFiles) bool { return r.Setting == setting }) {
+			f.Next = "follow the advice about the files for " + setting
+		}
+		out = append(out, f)
 	}
-	return f
+	judgeEnd("certificate", "TLSCertificate", s.TLS, KindLapsed)
+	judgeEnd("peer certificate", "PeerCertificate", s.PeerTLS, KindExpired)
+	return out
 }

@@ -20,29 +20,25 @@ func (s *Status) LongestRoundTrip() (longest Duration) {
 	return longest
 }
 
-// LateFindings reports each daemon that stays out because it answers late.
-func (s *Status) LateFindings() (out []Finding) {
+// judgeDelays reports each daemon that stays out because it answers late, and each one without a vote that sets the
+// latency of all writes.
+func judgeDelays(s *Status) (out []Finding) {
+	find := func(f Finding, name string) {
+		trip := s.RoundTrips[name]
+		if name == s.Name {
+			trip = s.LongestRoundTrip()
+		}
+		if rounded := time.Duration(trip).Round(time.Millisecond); rounded > 0 {
+			f.Text += fmt.Sprintf(". A round trip takes %v", rounded)
+		}
+		f.topic = f.Kind + " " + name
+		out = append(out, f.about(name)...)
+	}
 	for _, name := range s.Late {
-		out = append(out, Finding{Text: name + " " + history.LateText, Next: history.LateAdvice(name)})
+		find(KindLate.says("%s", history.LateText).next(history.LateAdvice(name)), name)
 	}
-	return out
-}
-
-// FarFinding describes one of FarNonVoters. The text follows the daemon's name.
-func (s *Status) FarFinding(name string) Finding {
-	trip := time.Duration(s.RoundTrips[name]).Round(time.Millisecond)
-	return Finding{
-		Text: fmt.Sprintf("has no vote, but each write waits for it, and a round trip to it takes %v", trip),
-		Next: "a member that only reads should be a client: stop that daemon, and connect its programs to a voter",
-	}
-}
-
-// FarFindings reports each daemon without a vote that sets the latency of all writes.
-func (s *Status) FarFindings() (out []Finding) {
 	for _, name := range s.FarNonVoters {
-		f := s.FarFinding(name)
-		f.Text = name + " " + f.Text
-		out = append(out, f)
+		find(KindFar.finding(), name)
 	}
 	return out
 }
@@ -53,7 +49,6 @@ func (s *Status) TimerFindings() []Finding {
 	if h.NeededTimeout == 0 {
 		return nil
 	}
-	text := "the timers are too short for the measured round trips"
 	r := advice.Operator
 	if s.Embedded {
 		r = advice.Fields
@@ -65,5 +60,5 @@ func (s *Status) TimerFindings() []Finding {
 	}
 	next := r.Sprintf("remove %s at all daemons, so that the timers follow the round trips. Or set only %s, to at "+
 		"least %v", strings.Join(settings, " and "), advice.TokenTimeout, h.NeededTimeout)
-	return []Finding{{Text: text, Next: next}}
+	return []Finding{KindShortTimers.finding().next(next)}
 }

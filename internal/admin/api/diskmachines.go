@@ -2,7 +2,11 @@
 
 package api
 
-import "evensong/internal/proto/disklog"
+import (
+	"fmt"
+
+	"evensong/internal/proto/disklog"
+)
 
 // MaxDiskMachines is how many disk machines a status lists.
 const MaxDiskMachines = 100
@@ -39,4 +43,35 @@ func (s *Status) WhyMachinesNotReady() string {
 		return s.Data.DiskMachines.NotReady
 	}
 	return why
+}
+
+// judgeDiskMachines reports the problems of the disk machines, and a store that is not ready for no known reason.
+func judgeDiskMachines(s *Status) (out []Finding) {
+	isExplained := !s.Data.Commits
+	for _, o := range s.Data.CurrentDiskMachines() {
+		for _, found := range o.Findings {
+			k := KindStoreDegraded
+			if found.Failure {
+				k = KindStoreFails
+			}
+			f := k.says("%s", found.Text).next(found.Next)
+			f.topic = fmt.Sprintf("%q", []string{k.Name, o.Space, o.Name, found.Kind})
+			out = append(out, f)
+			isExplained = isExplained || explainsWait[found.Kind]
+		}
+	}
+	waits := s.MachineProblems != nil && s.MachineProblems.Waiting > 0
+	waits = waits || (s.Data.DiskMachines != nil && s.Data.DiskMachines.Incomplete != "")
+	if waits && !isExplained {
+		out = append(out, KindOpening.finding())
+	} else if m := s.Data.DiskMachines; !isExplained && m != nil && m.NotReady != "" {
+		out = append(out, KindStoreDegraded.says("%s", m.NotReady).next(programLog))
+	}
+	return out
+}
+
+// explainsWait has the kinds of findings that say why a store is not ready.
+var explainsWait = map[string]bool{
+	disklog.KindWaiting: true, disklog.KindTransfer: true, disklog.KindHung: true, disklog.KindLag: true,
+	disklog.KindAbsent: true, disklog.KindRedundancy: true, disklog.KindRefused: true,
 }

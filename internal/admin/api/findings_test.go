@@ -18,10 +18,10 @@ func TestJudgeVoters(t *testing.T) {
 			"evensong data voters add d; evensong data voters add e"},
 		{"abc", "ab", "c", "gone: c.|start|remove c; connect 1 more daemon,|if the data was recovered|one by one"},
 		{"abc", "ab", "c", "same name and an empty state directory. To use a new name: evensong data voters remove c"},
-		{"a", "abcd", "", "a is the only voter|add b; evensong data voters add c false"},
+		{"a", "abcd", "", "a is the only voter|add b; evensong data voters add c]"},
 		{"a", "a", "b", "a is the only voter|connect 2 more daemons|if the data was recovered|one by one"},
 		{"ab", "ab", "", "a and b are the only voters|either|connect 1 more daemon,"},
-		{"ab", "abc", "", "a and b are the only voters|add c false"},
+		{"ab", "abc", "", "a and b are the only voters|add c]"},
 	} {
 		s := &Status{}
 		for _, name := range row.voters {
@@ -39,7 +39,8 @@ func TestJudgeVoters(t *testing.T) {
 		s.Data.Commits = true
 		found := judgeVoters(advice.Operator, s)
 		for part := range strings.SplitSeq(row.want, "|") {
-			if !strings.Contains(fmt.Sprint(found), part) || (found == nil) != (row.want == "") {
+			if !strings.Contains(fmt.Sprint(found), part) || (found == nil) != (row.want == "") ||
+				found != nil && found[0].Level.Fails() {
 				t.Errorf("%+v: got %v", row, found)
 			}
 		}
@@ -84,7 +85,7 @@ func TestJudgeList(t *testing.T) {
 		got := s.DataFindings(advice.Operator)
 		isRight := got == nil
 		if want != "" {
-			isRight = len(got) == 1 && !got[0].Failure && strings.HasSuffix(got[0].Next, want)
+			isRight = len(got) == 1 && !got[0].Level.Fails() && strings.HasSuffix(got[0].Next, want)
 		}
 		if !isRight {
 			t.Errorf("%q: got %+v", listed, got)

@@ -21,22 +21,22 @@ func (p *MachineProblems) Findings() (out []Finding) {
 	if p == nil {
 		return nil
 	}
-	find := func(count int, failure bool, text string) {
+	find := func(count int, k Kind) {
 		if count > 0 {
-			out = append(out, Finding{Text: text, Next: "follow the advice in the program's log", Failure: failure})
+			out = append(out, k.finding())
 		}
 	}
-	find(p.Stopped, true, "the copy of a state machine has stopped")
-	find(p.Snapshot, true, "the snapshots of a state machine fail")
-	find(p.Capacity, false, "a state machine is running out of capacity")
+	find(p.Stopped, KindStopped)
+	find(p.Snapshot, KindSnapshots)
+	find(p.Capacity, KindCapacity)
 	return out
 }
 
 // WhyNotReady says which problem of the program fails /readyz?machines=true. The result is empty if none does.
 func (p *MachineProblems) WhyNotReady() string {
 	for _, f := range p.Findings() {
-		if f.Failure {
-			return f.Text + "; " + f.Next
+		if f.Level == Failure {
+			return f.String()
 		}
 	}
 	switch {

@@ -37,5 +37,5 @@ func (s *Status) TooOldFindings() []Finding {
 		names = append(names, d.Name+" at "+d.Address)
 	}
 	text, remedy := advice.TooOld(evs.Some(names, ", "), s.Data.Commits)
-	return []Finding{{Text: text, Next: remedy, Failure: true}}
+	return []Finding{KindTooOld.says("%s", text).next(remedy)}
 }

@@ -48,17 +48,16 @@ func (s *Status) PeerStreams() []Stream {
 	return s.Streams.Peers
 }
 
-// StreamFindings reports the streams that stay down until an operator changes a setting or a certificate.
-func (s *Status) StreamFindings() (out []Finding) {
+// judgeStreams reports the streams that stay down until an operator changes a setting or a certificate.
+func judgeStreams(s *Status) (out []Finding) {
 	lasting := []string{ping.DialCertificate, ping.DialTLS}
 	if !s.UsesUDP() { // during a switch, daemons on UDP are expected
 		lasting = append(lasting, ping.DialUDP)
 	}
 	for _, x := range s.PeerStreams() {
 		if !x.Up && slices.Contains(lasting, x.Fault) {
-			out = append(out, Finding{
-				Text: "cannot connect to " + x.Peer() + ": " + x.Error, Next: StreamRemedy(x.Fault, s.Embedded),
-			})
+			f := KindNoStream.says("cannot connect to %s: %s", x.Peer(), x.Error)
+			out = append(out, f.next(StreamRemedy(x.Fault, s.Embedded)))
 		}
 	}
 	return out

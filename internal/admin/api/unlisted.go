@@ -9,8 +9,8 @@ import (
 	"evensong/internal/proto/evs"
 )
 
-// UnlistedFindings describes the daemons that this one refuses because no member lists them, and those that refuse it.
-func (s *Status) UnlistedFindings(r advice.Reader) (out []Finding) {
+// judgeUnlisted describes the daemons that this one refuses because no member lists them, and those that refuse it.
+func judgeUnlisted(r advice.Reader, s *Status) (out []Finding) {
 	var refused, refusing []string
 	for _, d := range s.Unlisted {
 		refused = append(refused, d.Name+" at "+d.Address)
@@ -19,15 +19,12 @@ func (s *Status) UnlistedFindings(r advice.Reader) (out []Finding) {
 		refusing = append(refusing, d.Name)
 	}
 	if len(refused) > 0 {
-		out = append(out, Finding{
-			Text: "refusing a daemon that no member lists: " + evs.Some(refused, ", "), Next: advice.AdmitIt().For(r),
-		})
+		f := KindUnlisted.says("refusing a daemon that no member lists: %s", evs.Some(refused, ", "))
+		out = append(out, f.next(advice.AdmitIt().For(r)))
 	}
 	if len(refusing) > 0 {
-		out = append(out, Finding{
-			Text: "this daemon is not listed at " + evs.Some(refusing, ", ") + ", and cannot join",
-			Next: advice.GetAdmitted().For(r),
-		})
+		f := KindUnlisted.says("this daemon is not listed at %s, and cannot join", evs.Some(refusing, ", "))
+		out = append(out, f.next(advice.GetAdmitted().For(r)))
 	}
 	return out
 }

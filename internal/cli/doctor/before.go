@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/config"
@@ -62,9 +63,9 @@ func Before(ctx context.Context, c *config.Config, self int) ([]Daemon, error) {
 	for _, problem := range setup.AddressProblems(c, self) {
 		d.beforeStart = append(d.beforeStart, Finding{Daemon: me.Name, Text: problem.Text, Next: problem.Next})
 	}
-	judgeTransport(cfg.Streams.Mode(), func(next, text string, _ ...any) {
-		d.beforeStart = append(d.beforeStart, Finding{Daemon: me.Name, Text: text, Next: next})
-	})
+	for _, f := range api.Judge(time.Now(), &api.Status{Name: me.Name, Transport: cfg.Streams.Mode()}) {
+		d.beforeStart = append(d.beforeStart, findingOf(f))
+	}
 	return []Daemon{d}, ctx.Err()
 }
 

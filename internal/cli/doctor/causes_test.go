@@ -92,7 +92,7 @@ func TestOnlySummaryShortens(t *testing.T) {
 		{all, true, func(_ int, d *Daemon) { d.status.Host.Starved = true }},
 		{"no measurement by " + all, false, func(_ int, d *Daemon) { d.Error = "timed out" }},
 		{strings.Join(versions, ", "), true, func(i int, d *Daemon) { d.status.Version = fmt.Sprint(1 + i/19) }},
-		{"from that of " + all, true, func(_ int, d *Daemon) {
+		{"file than " + all, true, func(_ int, d *Daemon) {
 			d.status.Missing = []api.Member{{Name: "x", Differs: []string{"Port"}}}
 		}},
 		{"the host of " + strings.Join(stopped[:15], ", ") + " rejects", false, func(i int, d *Daemon) {

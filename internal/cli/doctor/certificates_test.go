@@ -5,7 +5,6 @@ package doctor
 import (
 	"context"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -44,7 +43,7 @@ func TestRefusedRenewals(t *testing.T) {
 		}
 		return err
 	}
-	if err := renew(testcert.New(t).Sign(nil), "unknown authority"); !errors.Is(err, errRenewal) {
+	if err := renew(testcert.New(t).Sign(nil), "unknown authority"); fmt.Sprint(err) != api.KindAuthority.Text {
 		t.Errorf("for an unknown authority, doctor ends with %v", err)
 	}
 	early := func(wait time.Duration) testcert.Pair {
@@ -82,7 +81,7 @@ func TestJudgeEnds(t *testing.T) {
 	} {
 		s := &api.Status{PeerTLS: &api.TLSState{Certificate: "ring", Expires: end, Warning: row.warning}}
 		got := ""
-		for _, f := range judgeCertificates(s, end.Add(-row.left)) {
+		for _, f := range JudgeHosts([]Daemon{{Name: "a", status: s}}, end.Add(-row.left), Text) {
 			got += f.Text
 			if f.Failure != (row.left < 0) {
 				t.Errorf("%v left: %+v", row.left, f)

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/cli/monitor"
 )
 
@@ -17,14 +18,16 @@ func Check(reports []*monitor.Report) error {
 	if len(reports) == 1 && len(reports[0].Cluster) > 0 {
 		reports = reports[0].Cluster
 	}
-	var daemons []Daemon
+	var statuses []*api.Status
 	for _, r := range reports {
-		daemons = append(daemons, Daemon{Name: r.Daemon, status: r.Status})
+		if r.Status != nil {
+			statuses = append(statuses, r.Status)
+		}
 	}
 	var failures []error
-	for _, f := range JudgeHosts(daemons, time.Now(), Text) {
-		if f.Failure || f.isOutage {
-			failures = append(failures, fmt.Errorf("%s: %s; %s", f.Daemon, f.Text, f.Next))
+	for _, f := range api.Judge(time.Now(), statuses...) {
+		if f.Level.Fails() {
+			failures = append(failures, fmt.Errorf("%s: %v", findingOf(f).Daemon, f))
 		}
 	}
 	return errors.Join(failures...)

@@ -50,22 +50,6 @@ func judgeDistance(daemons []Daemon, format Format) []Finding {
 	return []Finding{{Daemon: strings.Join(slices.Compact(distant), ", "), Text: text, Next: next}}
 }
 
-// judgeFarNonVoters reports each daemon without a vote that sets the latency of all writes once.
-func judgeFarNonVoters(daemons []Daemon) (out []Finding) {
-	for _, d := range daemons {
-		if d.status == nil {
-			continue
-		}
-		for _, name := range d.status.FarNonVoters {
-			if !slices.ContainsFunc(out, func(f Finding) bool { return f.Daemon == name }) {
-				f := d.status.FarFinding(name)
-				out = append(out, Finding{Daemon: name, Text: f.Text, Next: f.Next})
-			}
-		}
-	}
-	return out
-}
-
 // shortestTrips returns the shortest round trip between two daemons, for both orders of their names. It leaves out
 // overloaded and late daemons, because their delay does not measure distance.
 func shortestTrips(daemons []Daemon) map[[2]string]time.Duration {
@@ -77,9 +61,7 @@ func shortestTrips(daemons []Daemon) map[[2]string]time.Duration {
 	for _, d := range daemons {
 		for _, p := range d.Paths {
 			isMeasured := p.Name != "" && p.Name == p.To && !p.OtherCluster
-			_, isFromLate := late[d.Name]
-			_, isToLate := late[p.To]
-			isLate := isFromLate || isToLate
+			isLate := late[d.Name] || late[p.To]
 			if !isMeasured || isLate || d.isStarved() || isStarved(p.To) {
 				continue
 			}

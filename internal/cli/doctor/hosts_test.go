@@ -41,9 +41,9 @@ func TestJudgeHosts(t *testing.T) {
 		"b|daemon x at 10.0.0.9:4803|another cluster|own name or key": func(s *api.Status) {
 			s.Strangers = []api.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
 		},
-		"a|its file differs from that of b: Port|copy the right file": func(s *api.Status) { s.Members[0].Differs = []string{"Port"} },
-		"b|ends on 2001-09-1|replace":                                 func(s *api.Status) { s.TLS = endingAt(now.Add(48 * time.Hour)) },
-		"all|a 1.0, b 1.1|upgrade":                                    func(s *api.Status) { s.Version = "1.1" },
+		"a|configuration file than b: Port|copy the right file": func(s *api.Status) { s.Members[0].Differs = []string{"Port"} },
+		"b|ends on 2001-09-1|replace":                           func(s *api.Status) { s.TLS = endingAt(now.Add(48 * time.Hour)) },
+		"all|a 1.0, b 1.1|upgrade":                              func(s *api.Status) { s.Version = "1.1" },
 	} {
 		b := fine()
 		change(b)
@@ -68,7 +68,7 @@ func TestJudgeHosts(t *testing.T) {
 	one.Members = []api.Member{{Name: "a"}, {Name: "b"}, {Name: "c", Differs: []string{"x"}}}
 	other.Members = []api.Member{{Name: "a", Differs: []string{"y"}}, {Name: "b", Differs: []string{"y"}}, {Name: "c"}}
 	files := JudgeHosts([]Daemon{{Name: "a", status: one}, {Name: "b", status: one}, {Name: "c", status: other}}, now, Text)
-	if len(files) != 1 || files[0].Daemon != "c" || files[0].Text != "its file differs from that of a, b: x" {
+	if len(files) != 1 || files[0].Daemon != "c" || files[0].Text != "uses a different configuration file than a, b: x" {
 		t.Errorf("one file differs from the others: %+v", files)
 	}
 	old := fine()
@@ -93,13 +93,13 @@ func TestJudgeData(t *testing.T) {
 		}},
 		{"bad record", true, func(s *api.Status) { s.Data.Damage = "bad record" }},
 		{"no space", true, func(s *api.Status) { s.Data.Disk = "no space" }},
-		{"updates may be lost", true, func(s *api.Status) { s.Data.Notices = []api.DataNotice{{}} }},
+		{"UPDATES MAY BE LOST", true, func(s *api.Status) { s.Data.Notices = []api.DataNotice{{}} }},
 		{"evensong data upgrade", false, func(s *api.Status) { s.Data.KnownRules = 3 }},
 		{"--login root", true, func(s *api.Status) { s.Data.UnfinishedImport = true }},
 		{"have these users: ann, root", false, func(s *api.Status) {
 			s.Data.AmbiguousUsers = []string{"ann", "root"}
 		}},
-		{"updates may be lost at c", true, func(s *api.Status) { s.Data.Unacknowledged = []string{"c"} }},
+		{"UPDATES MAY BE LOST at c", true, func(s *api.Status) { s.Data.Unacknowledged = []string{"c"} }},
 		{"is full", true, func(s *api.Status) { s.Data.Full = true }},
 		{"has stopped", true, func(s *api.Status) { s.MachineProblems = &api.MachineProblems{Stopped: 1} }},
 		{"name in use", true, func(s *api.Status) { s.NotReady = "name in use" }},

@@ -3,54 +3,28 @@
 package doctor
 
 import (
-	"fmt"
-	"maps"
-	"slices"
-	"time"
-
-	"evensong/internal/admin/history"
 	"evensong/internal/server/transport"
 )
 
-// lateDaemons returns the daemons that stay out because they answer late, each with its longest reported round trip.
-func lateDaemons(daemons []Daemon) map[string]time.Duration {
-	late := map[string]time.Duration{}
+// lateDaemons returns the daemons that stay out because they answer late.
+func lateDaemons(daemons []Daemon) map[string]bool {
+	late := map[string]bool{}
 	for _, d := range daemons {
-		if d.status == nil {
-			continue
-		}
-		for _, name := range d.status.Late {
-			trip := d.status.RoundTrips[name]
-			if name == d.Name {
-				trip = d.status.LongestRoundTrip()
+		if d.status != nil {
+			for _, name := range d.status.Late {
+				late[name] = true
 			}
-			late[name] = max(late[name], time.Duration(trip))
 		}
 	}
 	return late
 }
 
-// judgeLate reports each late daemon once.
-func judgeLate(daemons []Daemon) (out []Finding) {
-	late := lateDaemons(daemons)
-	for _, name := range slices.Sorted(maps.Keys(late)) {
-		text := history.LateText
-		if trip := late[name].Round(time.Millisecond); trip > 0 {
-			text += fmt.Sprintf(". A round trip takes %v", trip)
-		}
-		out = append(out, Finding{Daemon: name, Text: text, Next: history.LateAdvice(name)})
-	}
-	return out
-}
-
-// markLate gives the verdict Late to the paths of late daemons, unless they have another fault. judgeLate has the
-// advice.
-func markLate(lines []Line, byName map[string]*Daemon, late map[string]time.Duration) {
+// markLate gives the verdict Late to the paths of late daemons, unless they have another fault. JudgeHosts has
+// the advice.
+func markLate(lines []Line, byName map[string]*Daemon, late map[string]bool) {
 	for i := range lines {
 		l := &lines[i]
-		_, isFromLate := late[l.From]
-		_, isToLate := late[l.To]
-		if !isFromLate && !isToLate {
+		if !late[l.From] && !late[l.To] {
 			continue
 		}
 		lacksOnlySize := l.Verdict == Unknown && l.Lost < l.Sent

@@ -169,7 +169,10 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	var err error
 	for _, f := range r.Hosts {
 		if f.Failure && !errors.Is(err, errData) {
-			err = cmp.Or(f.summary, errData)
+			err = errData
+			if f.summary != "" {
+				err = errors.New(f.summary)
+			}
 		}
 	}
 	for _, l := range r.Paths {
@@ -181,9 +184,8 @@ func Write(w io.Writer, daemons []Daemon, format Format) error {
 	why := ""         // of the first one
 	late := lateDaemons(daemons)
 	for _, d := range daemons {
-		_, isLate := late[d.Name]
 		isLatePath := func(l Line) bool { return l.To == d.Name && l.Verdict == Late }
-		if d.Error != "" && (isLate || slices.ContainsFunc(r.Paths, isLatePath)) {
+		if d.Error != "" && (late[d.Name] || slices.ContainsFunc(r.Paths, isLatePath)) {
 			err = cmp.Or(err, errLate)
 			continue
 		}

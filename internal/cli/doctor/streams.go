@@ -152,14 +152,6 @@ func nameTransport(l Line, p *ping.Path) Line {
 	return l.find(Failure, c)
 }
 
-// judgeTransport warns of a switch that is not complete.
-func judgeTransport(transport string, find func(next, format string, args ...any)) {
-	if transport == ping.TCPAndUDP {
-		find("when all daemons have this value, set Transport to tcp or udp, and restart one after the other",
-			"Transport = both is only for a switch, because UDP hides closed TCP ports and bypasses mutual TLS")
-	}
-}
-
 // protocolOf returns the protocol that a firewall must permit on a path.
 func protocolOf(p *ping.Path) string {
 	if p.Transport != "" {

@@ -24,18 +24,20 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 	}
 	text := statusOf(t, &Report{Status: s})
 	for _, want := range []string{
-		"  missing        c d; start them",
-		"                 42 datagrams ignored: only one side has a ClusterKeyFile, or the keys differ; the log names the sender",
-		"  address        192.0.2.1:4803 is configured for this daemon, but is not an address of its machine",
-		"  excluded       e: no file lists this daemon",
-		"  differs        daemon b uses a different configuration file: address of c differs; compare the files with \"evensong config diff\", and reload",
-		"  differs        daemon e uses a different configuration file: only the other daemon lists e",
+		"  missing        c d; not connected; start it",
+		"  missing        datagrams with a wrong cluster key arrive; find the sender in the log",
+		"  address        the host does not have the address 192.0.2.1:4803; correct",
+		"  excluded       the file does not list daemon e, which wants to join; add it",
+		"  differs        b; uses a different configuration file than a: address of c differs; copy the right file",
+		"  differs        e; uses a different configuration file than a: only the other daemon lists e",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
 		}
 	}
-	if got, want := remark(s, time.Time{}, listAll), "missing c d; a: its configured address is not an address of its machine; b: different configuration file; e: excluded; e: different configuration file"; got != want {
+	if got, want := remark(s, time.Time{}, listAll), "the host does not have the address 192.0.2.1:4803; "+
+		"the file does not list daemon e, which wants to join; missing c d; datagrams with a wrong cluster key arrive; "+
+		"differs b; differs e"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
 	if got := remark(&api.Status{Name: "a", Members: []api.Member{{Name: "a"}}}, time.Time{}, listAll); got != "" {
@@ -89,18 +91,17 @@ func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 	}
 }
 
-// A pipe gets a note for each daemon, however many have the same one. A summary merges them.
-func TestOnlySummaryMergesNotes(t *testing.T) {
+// Daemons with the same problem share a note. A pipe gets all their names, and a summary only some.
+func TestOnlySummaryShortensNotes(t *testing.T) {
+	const names = "a b c d e f g h i j k l m n o p q r s t"
 	s := &api.Status{}
-	var want []string
-	for name := range strings.FieldsSeq("a b c d e f g h i") {
+	for name := range strings.FieldsSeq(names) {
 		s.Members = append(s.Members, api.Member{Name: name, Differs: []string{"Port"}})
-		want = append(want, name+": different configuration file")
 	}
-	if got := remark(s, time.Time{}, listAll); got != strings.Join(want, "; ") {
+	if got := remark(s, time.Time{}, listAll); got != "differs "+names {
 		t.Errorf("a pipe gets %q", got)
 	}
-	if got := remark(s, time.Time{}, listSome); strings.Count(got, "different") != 1 {
+	if got := remark(s, time.Time{}, listSome); strings.Count(got, "differs") != 1 || strings.Contains(got, names) {
 		t.Errorf("a summary gets %q", got)
 	}
 }
@@ -122,8 +123,8 @@ func TestStatusNamesCutLinks(t *testing.T) {
 	s := &api.Status{Name: "a", Missing: []api.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
 		Lossy: []string{"c"}, CutLinks: []evs.Link{{From: "a", To: "b"}}}
 	text := statusOf(t, &Report{Status: s})
-	for _, want := range []string{"not pass from a to b", "b c; running, but", "c. A daemon that loses packets"} {
-		if !strings.Contains(text, want) || strings.Contains(text, "start them") {
+	for _, want := range []string{"not pass from a to b", "b; running, but", "c; loses packets"} {
+		if !strings.Contains(text, want) || strings.Contains(text, "start it") {
 			t.Errorf("want %q, and no start, in\n%s", want, text)
 		}
 	}

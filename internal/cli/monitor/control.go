@@ -323,8 +323,7 @@ func (r *Reach) canCut(ctx context.Context, ts []Target, components map[string]i
 		for _, x := range s.Missing {
 			known[x.Name] = true
 		}
-		far, _ := cutOff(&s)
-		for _, x := range far {
+		for _, x := range cutOff(&s) {
 			beyond[x.Name] = maps.Equal(s.Partition.Components, components)
 		}
 	}
@@ -380,8 +379,7 @@ func heal(ctx context.Context, r Reach, o Output, ts []Target, w io.Writer) erro
 			continue
 		}
 		ts[i].Name, told[s.Name] = s.Name, true
-		cut, _ := cutOff(&s)
-		for _, x := range cut {
+		for _, x := range cutOff(&s) {
 			far[x.Name] = s.Partition.Remaining
 		}
 	}

@@ -34,19 +34,6 @@ func writeDelaySummary(row rowFunc, s *api.Status) {
 	}
 }
 
-// writeDelayTroubles prints late daemons, far non-voters, and timers that are too short.
-func writeDelayTroubles(row rowFunc, s *api.Status) {
-	for _, f := range s.LateFindings() {
-		row("late", "%s; %s", f.Text, f.Next)
-	}
-	for _, f := range s.FarFindings() {
-		row("latency", "%s; %s", f.Text, f.Next)
-	}
-	for _, f := range s.TimerFindings() {
-		row("settings", "%s; %s", f.Text, f.Next)
-	}
-}
-
 // timersOrigin says where the timers come from.
 func timersOrigin(h *api.HostState) string {
 	switch {

@@ -21,9 +21,9 @@ func TestDelaysInStatus(t *testing.T) {
 		"round trips: c 60.0ms, b 0.5ms":  {RoundTrips: trips},
 		"up to 60.0ms; token timeout 1s":  {RoundTrips: trips, Host: api.HostState{TokenTimeout: 1000 * ms}},
 		"measured round trips up to 70ms": {Host: api.HostState{TokenTimeout: ms, TimersRoundTrip: 70 * ms}},
-		"late: c answers late":            {Late: []string{"c"}},
-		"latency: c has no vote":          {RoundTrips: trips, FarNonVoters: []string{"c"}},
-		"missing: c; late":                {Late: []string{"c"}, Missing: []api.Member{{Name: "c"}}},
+		"late: c; answers late":           {Late: []string{"c"}},
+		"latency: c; has no vote":         {RoundTrips: trips, FarNonVoters: []string{"c"}},
+		"late: c; answers":                {Late: []string{"c"}, Missing: []api.Member{{Name: "c"}}},
 		"remove TimerProfile":             {Host: tooShort("TimerProfile")},
 		"TokenTimeout, to at least 750ms": {Host: tooShort("FormTimeout")},
 		"remove Config.TokenTimeout":      {Host: tooShort("TokenTimeout"), Embedded: true},
@@ -32,7 +32,7 @@ func TestDelaysInStatus(t *testing.T) {
 		row := func(key, format string, args ...any) { got += key + ": " + fmt.Sprintf(format, args...) + "\n" }
 		writeRoundTrips(row, &s)
 		writeDelaySummary(row, &s)
-		writeMemberTroubles(row, &s, listAll)
+		writeFindings(row, &s, api.Problems(time.Now(), &s), listAll)
 		writeHost(row, &s)
 		if !strings.Contains(got, want) {
 			t.Errorf("the status lacks %q:\n%s", want, got)
@@ -41,9 +41,9 @@ func TestDelaysInStatus(t *testing.T) {
 }
 
 func TestAnotherOrderNeedsRestart(t *testing.T) {
-	for differs, want := range map[string]string{"order of daemons differs": "and restart", "only a": "and reload"} {
-		got := differing([]api.Member{{Name: "b", Differs: []string{differs}}})
-		if !strings.Contains(got[0], want) {
+	for differs, want := range map[string]string{"order of daemons differs": "and restart", "only a": "monitor reload"} {
+		got := api.FileFindings(&api.Status{Members: []api.Member{{Name: "b", Differs: []string{differs}}}})
+		if !strings.Contains(got[0].Next, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // summaryMachines is how many disk machines a summary shows.
 const summaryMachines = 3
 
-// writeDiskMachines prints the lines about the first disk machines, their stores and their problems.
+// writeDiskMachines prints the lines about the first disk machines and their stores.
 func writeDiskMachines(row rowFunc, d *api.DataState, most int) {
 	machines := d.CurrentDiskMachines()
 	machines = machines[:min(len(machines), most)]
@@ -24,10 +24,6 @@ func writeDiskMachines(row rowFunc, d *api.DataState, most int) {
 		}
 		for _, s := range o.Stores {
 			row("", "store %s", s.String())
-		}
-		for _, f := range o.Findings {
-			row("problem", "%s", f.Text)
-			row("", "%s", f.Next)
 		}
 	}
 	if len(machines) > 0 && len(machines) < d.DiskMachines.Total {

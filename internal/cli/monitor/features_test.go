@@ -20,13 +20,11 @@ func TestStatusFeatures(t *testing.T) {
 	}}
 	text := statusOf(t, &Report{Status: s})
 	if want := `  features       one
-  older release  b c: upgrade these daemons. Until then, the cluster does not use
-                   two: does that
-                   feature-9 (not supported by b)
-`; !strings.Contains(text, want) {
+  older release  b c; lacks features of the other daemons; upgrade it. Until then, the cluster does not use ` +
+		"two (does that), feature-9\n"; !strings.Contains(text, want) {
 		t.Errorf("want\n%sin\n%s", want, text)
 	}
-	if got, want := remark(s, time.Time{}, listAll), "older release on b c"; got != want {
+	if got, want := remark(s, time.Time{}, listAll), "older release b c"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
 	if text := statusOf(t, &Report{Status: &api.Status{}}); strings.Contains(text, "features") {

@@ -93,8 +93,9 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 			return err
 		}
 	}
-	for _, text := range differing(m.Members, m.Missing, m.Others) {
-		if _, err := fmt.Fprintln(w, text); err != nil {
+	view := &api.Status{Name: "this daemon", Members: m.Members, Missing: m.Missing, Others: m.Others}
+	for _, f := range api.FileFindings(view) {
+		if _, err := fmt.Fprintln(w, "daemon", f); err != nil {
 			return err
 		}
 	}
@@ -113,24 +114,6 @@ func memberNotes(x *api.Member) (notes []string) {
 		notes = append(notes, "different configuration file")
 	}
 	return notes
-}
-
-// differing describes the differences of each daemon with another configuration, with advice.
-func differing(lists ...[]api.Member) (out []string) {
-	for _, list := range lists {
-		for _, x := range list {
-			if len(x.Differs) == 0 {
-				continue
-			}
-			text := strings.Join(x.Differs, "; ")
-			next := `compare the files with "evensong config diff", and reload the daemon that has the old file`
-			if api.DiffersInOrder(text) {
-				next = api.OrderAdvice
-			}
-			out = append(out, fmt.Sprintf("daemon %s uses a different configuration file: %s; %s", x.Name, text, next))
-		}
-	}
-	return out
 }
 
 // addSockets adds admin sockets on this host for daemons without a known admin address. It asks each socket for its

@@ -16,9 +16,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
 	"evensong/internal/cli"
-	"evensong/internal/proto/advice"
 	"evensong/internal/proto/evs"
-	"evensong/internal/proto/path"
 	"evensong/internal/shared/amount"
 )
 
@@ -75,16 +73,9 @@ func (o Output) verdict(rs []*Report) error {
 	return o.Check(rs)
 }
 
-// cutOff returns the daemons that are missing because of an operator's partition, and the other missing ones.
-func cutOff(s *api.Status) (cut, missing []api.Member) {
-	for _, x := range s.Missing {
-		if p := s.Partition; p != nil && p.Components[x.Name] != p.Component {
-			cut = append(cut, x)
-		} else {
-			missing = append(missing, x)
-		}
-	}
-	return cut, missing
+// cutOff returns the daemons that are missing because of an operator's partition.
+func cutOff(s *api.Status) []api.Member {
+	return slices.DeleteFunc(slices.Clone(s.Missing), func(m api.Member) bool { return !s.IsCutOff(m.Name) })
 }
 
 func rate(n uint64, seconds float64) string {
@@ -109,17 +100,12 @@ func familiar(state string, by map[string]string) string {
 	return state
 }
 
-// remark returns the warnings about a daemon in one line.
-func remark(s *api.Status, now time.Time, list lister) string {
-	return strings.Join(warnings(s, now, list), "; ")
-}
-
 // A lister says how to list daemons.
 type lister int
 
 const (
 	listAll  lister = iota // for pipes
-	listSome               // for a summary, which shortens long lists and merges many notes
+	listSome               // for a summary, which shortens long lists
 )
 
 func (l lister) join(names []string) string {
@@ -127,95 +113,6 @@ func (l lister) join(names []string) string {
 		return evs.Some(names, " ")
 	}
 	return strings.Join(names, " ")
-}
-
-// overloadText says that a daemon is overloaded, or waits longer for overloaded ones. Otherwise it is empty.
-func overloadText(h *api.HostState) string {
-	switch {
-	case h.Starved:
-		return "too little CPU time; give the daemon more"
-	case h.Slowdown > 1:
-		return "daemons answer late, so timers are longer; if this lasts, they have too little CPU time"
-	}
-	return ""
-}
-
-// warnings returns the troubles of a daemon, each in a few words.
-func warnings(s *api.Status, now time.Time, list lister) (parts []string) {
-	if s.NotReady != "" {
-		parts = append(parts, s.NotReady)
-	}
-	if text := overloadText(&s.Host); text != "" {
-		parts = append(parts, text)
-	}
-	if len(s.Flapping) > 0 {
-		parts = append(parts, "flapping "+list.join(s.Flapping))
-	}
-	if len(s.Lossy) > 0 {
-		parts = append(parts, "lossy "+list.join(s.Lossy))
-	}
-	if len(s.Late) > 0 {
-		parts = append(parts, "late "+list.join(s.Late))
-	}
-	if s.Host.NeededTimeout > 0 {
-		parts = append(parts, "timers too short for the round trips")
-	}
-	if s.Data.Disk != "" {
-		parts = append(parts, s.Data.Disk)
-	}
-	if text := dataRemark(&s.Data); text != "" {
-		parts = append(parts, text)
-	}
-	if p := s.Partition; p != nil {
-		parts = append(parts, fmt.Sprintf("partitioned, component %d for %v", p.Component, p.Remaining))
-	}
-	if _, missing := cutOff(s); len(missing) > 0 {
-		parts = append(parts, "missing "+list.join(namesOf(missing)))
-	}
-	var each, merged notes
-	for _, x := range slices.Concat(s.Members, s.Missing, s.Others) {
-		for _, text := range memberNotes(&x) {
-			each = append(each, note{[]string{x.Name}, ": " + text})
-			merged.add(x.Name, ": "+text)
-		}
-	}
-	if list == listSome && len(each) > mostNotes {
-		each = merged
-	}
-	for _, n := range each {
-		parts = append(parts, list.join(n.names)+n.text)
-	}
-	for _, d := range s.TooOld {
-		parts = append(parts, d.Name+" is too old")
-	}
-	if older := api.OlderMembers(s.Features); len(older) > 0 {
-		parts = append(parts, "older release on "+list.join(older))
-	}
-	if g := s.GroupAddress; g != nil && len(g.Missing) > 0 && g.Reason != path.ReachAsked.String() {
-		parts = append(parts, g.Address+" does not reach "+list.join(g.Missing))
-	}
-	if s.Windows.Bottleneck != "" {
-		parts = append(parts, "bottleneck: "+s.Windows.Bottleneck)
-	}
-	if s.Slow.Daemon != "" {
-		parts = append(parts, "waiting for daemon "+s.Slow.Daemon)
-	}
-	if note := expiryNote(s.TLS, "clients", now); note != "" {
-		parts = append(parts, "TLS certificate "+note)
-	}
-	if note := expiryNote(s.PeerTLS, "daemons", now); note != "" {
-		parts = append(parts, "peer certificate "+note)
-	}
-	for _, r := range s.RefusedFiles {
-		parts = append(parts, "the files for "+r.Setting+" are not in use")
-	}
-	for _, x := range s.Slow.Sessions {
-		if x.Slow {
-			parts = append(parts, "slow client "+x.Name)
-			break
-		}
-	}
-	return parts
 }
 
 // primaryText says whether the configuration is primary, and why; empty without a rule.
@@ -230,7 +127,7 @@ func primaryText(primary, reason string) string {
 }
 
 // tlsText describes TLS for clients, with the end of the certificate.
-func tlsText(s *api.Status, now time.Time) string {
+func tlsText(s *api.Status) string {
 	t := s.TLS
 	text := "enabled for TCP clients"
 	if t.Required {
@@ -243,41 +140,18 @@ func tlsText(s *api.Status, now time.Time) string {
 		text += ", client certificates " + t.ClientCertificates
 	}
 	text += fmt.Sprintf("; connections %d, handshakes %d, failed %d", s.Clients.TLSConnections, s.Clients.TLSHandshakes, s.Clients.TLSFailures)
-	return text + certificateText(t, "clients", now)
+	return text + certificateText(t)
 }
 
-// certificateText continues a text with the end of a certificate. others are the programs that verify it.
-func certificateText(t *api.TLSState, others string, now time.Time) (text string) {
+// certificateText continues a text with the end of a certificate.
+func certificateText(t *api.TLSState) (text string) {
 	if !t.Expires.IsZero() {
 		text += fmt.Sprintf("; certificate for %s until %s UTC", t.Certificate, t.Expires.UTC().Format("2006-01-02 15:04"))
 	}
 	if t.ExpiringAuthority != "" {
 		text += ", when an authority ends"
 	}
-	if note := expiryNote(t, others, now); note != "" {
-		text += "; the certificate " + note
-	}
 	return text
-}
-
-// expiryNote warns of a certificate that has expired or will soon. Otherwise it is empty.
-func expiryNote(t *api.TLSState, others string, now time.Time) string {
-	w, isEnding := t.Ending(now)
-	if !isEnding {
-		return ""
-	}
-	whose, effect := "", others+" refuse it"
-	if w.Authority != "" {
-		whose, effect = "of the "+w.Authority+" ", others+" cannot connect"
-	}
-	if now.After(w.Expires) {
-		return whose + "has expired, and " + effect + ": renew the certificate"
-	}
-	left := w.Expires.Sub(now)
-	if days := int(left.Hours() / 24); days > 0 {
-		return whose + "expires in " + amount.Of(days, "day") + ": renew the certificate"
-	}
-	return whose + "expires in " + api.Duration(left).String() + ": renew the certificate"
 }
 
 // groupText says whether the daemons use the group address, and why not.
@@ -306,11 +180,10 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 	t := newTable(w)
 	row := rowsOf(t, columns)
 	writeFolded(w, columns, fmt.Sprintf("daemon %s, version %s, up %v", r.Status.Name, r.Status.Version, r.Status.Uptime))
-	writeMembership(row, r.Status)
-	writeStreams(row, r.Status, r.when)
+	writeMembership(row, r.Status, api.Problems(r.when, r.Status))
+	writeStreams(row, r.Status)
 	writeTraffic(row, r.Status)
-	writeClients(row, r.Status, r.when)
-	writeRefusedFiles(row, r.Status)
+	writeClients(row, r.Status)
 	writeHost(row, r.Status)
 	if d := r.Delta; d != nil {
 		row("since last", "%s, %s, %s in %.2f s (%s messages/s)", amount.Of(d.Messages, "message"), amount.Of(d.Packets, "packet"), amount.Of(d.Rounds, "round"), d.Seconds, rate(d.Messages, d.Seconds))
@@ -321,26 +194,20 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 // rowFunc prints a field. Without a key, it continues the previous field.
 type rowFunc func(key, format string, a ...any)
 
-func writeMembership(row rowFunc, s *api.Status) {
-	if s.Ready {
-		row("state", "ready; %s, groups %s", familiar(s.State, states), familiar(s.GroupState, groupStates))
-	} else {
-		row("state", "not ready: %s; %s, groups %s", s.NotReady, familiar(s.State, states), familiar(s.GroupState, groupStates))
-	}
+func writeMembership(row rowFunc, s *api.Status, found []api.Finding) {
+	row("state", "%s; %s, groups %s", stateText(s, found), familiar(s.State, states), familiar(s.GroupState, groupStates))
 	row("ring", "%s in %s, representative %s, %s ring %s", amount.Of(s.Daemons, "daemon"), amount.Of(s.Segments, "segment"), s.Leader, s.Protocol, s.Ring)
 	if text := primaryText(s.Primary, s.PrimaryReason); text != "" {
 		row("primary", "%s", text)
 	}
 	row("members", "%s", names(s.Members))
-	if text := dataText(&s.Data, false); text != "" {
-		row("data", "%s", text)
-	}
+	writeData(row, &s.Data, found, false)
 	writeDataDetails(row, &s.Data)
 	if used := usedFeatures(s.Features); used != "" {
 		row("features", "%s", used)
 	}
 	writeRoundTrips(row, s)
-	writeMemberTroubles(row, s, listAll)
+	writeFindings(row, s, found, listAll)
 	for i, c := range s.Changes {
 		if i == 3 {
 			break
@@ -350,108 +217,6 @@ func writeMembership(row rowFunc, s *api.Status) {
 			key = "last changes"
 		}
 		row(key, "%s", changeText(&c))
-	}
-}
-
-// writeMemberTroubles prints the daemons that are missing, or need an operator for another reason.
-func writeMemberTroubles(row rowFunc, s *api.Status, list lister) {
-	if text := overloadText(&s.Host); text != "" {
-		row("overload", "%s", text)
-	}
-	if len(s.Flapping) > 0 {
-		row("flapping", "%s. A daemon that stalls again and again stays out until it is steady. "+
-			"Check whether its host swaps, or limits its CPU time", list.join(s.Flapping))
-	}
-	if len(s.Lossy) > 0 {
-		row("lossy", "%s. A daemon that loses packets on most of its links stays out until they work. "+
-			"Check the network of its host", list.join(s.Lossy))
-	}
-	writeDelayTroubles(row, s)
-	if len(s.CutLinks) > 0 {
-		row("cut", "%s", evs.CutText(s.CutLinks))
-	}
-	for _, f := range s.TooOldFindings() {
-		row("too old", "%s; %s", f.Text, f.Next)
-	}
-	for _, f := range s.UnlistedFindings(advice.Operator) {
-		row("unlisted", "%s; %s", f.Text, f.Next)
-	}
-	for i, line := range olderRelease(s.Features) {
-		row([]string{"older release", ""}[min(i, 1)], "%s", line)
-	}
-	cut, missing := cutOff(s)
-	if len(cut) > 0 {
-		row("partitioned", "%s, by the partition below", list.join(namesOf(cut)))
-	}
-	if len(missing) > 0 {
-		writeMissing(row, s, missing, list)
-		if n := s.Packets.Ignored["sealed"] + s.Packets.Ignored["unsealed"] + s.Packets.Ignored["key"]; n > 0 {
-			row("", "%s ignored: only one side has a ClusterKeyFile, or the keys differ; the log names the sender", amount.Of(n, "datagram"))
-		}
-	}
-	writeStreamTroubles(row, s, list)
-	for _, x := range s.Members {
-		if x.Foreign {
-			row("address", "%s is configured for this daemon, but is not an address of its machine; correct the file or --name. Behind NAT, set --bind", x.Address)
-		}
-	}
-	for _, x := range s.Others {
-		if x.KeptOut {
-			row("excluded", "%s: no file lists this daemon; stop it, or add it to the files and reload", x.Name)
-		}
-	}
-	for _, text := range differing(s.Members, s.Missing, s.Others) {
-		if s.Embedded {
-			text += "; " + api.EmbeddedAdvice
-		}
-		row("differs", "%s", text)
-	}
-}
-
-// writeMissing prints the missing daemons. It does not advise to start those that probably run.
-func writeMissing(row rowFunc, s *api.Status, missing []api.Member, list lister) {
-	var excluding, late, flapping, heard, running, silent []string
-	for _, m := range missing {
-		switch {
-		case s.IsTooOld(m.Name), s.IsRefusedBy(m.Name): // another line names it
-		case m.ExcludesMe:
-			excluding = append(excluding, m.Name)
-		case slices.Contains(s.Late, m.Name):
-			late = append(late, m.Name)
-		case slices.Contains(s.Flapping, m.Name):
-			flapping = append(flapping, m.Name)
-		case m.Overloaded:
-			heard = append(heard, m.Name)
-		case m.Running:
-			running = append(running, m.Name)
-		default:
-			silent = append(silent, m.Name)
-		}
-	}
-	if len(excluding) > 0 {
-		row("missing", "%s; their files do not list this daemon. If it was removed, stop it", list.join(excluding))
-	}
-	if len(late) > 0 {
-		row("missing", "%s; late", list.join(late))
-	}
-	if len(flapping) > 0 {
-		row("missing", "%s; flapping", list.join(flapping))
-	}
-	if len(heard) > 0 {
-		row("missing", "%s; heard lately, but probably with too little CPU time", list.join(heard))
-	}
-	if len(running) > 0 {
-		row("missing", "%s; running, but not connected. Test the network: evensong doctor", list.join(running))
-	}
-	switch {
-	case len(silent) == 0:
-	case slices.Contains(s.Flapping, s.Name), slices.Contains(s.Lossy, s.Name), slices.Contains(s.Late, s.Name):
-		row("missing", "%s; they continue without this daemon", list.join(silent))
-	case s.Host.Starved:
-		row("missing", "%s; the overload can be the cause", list.join(silent))
-	default:
-		row("missing", "%s; start them if they are stopped, or read their logs", list.join(silent))
-		row("", "this daemon cannot tell whether they are stopped or cut off. See: evensong help troubleshooting")
 	}
 }
 
@@ -473,7 +238,6 @@ func writeTraffic(row rowFunc, s *api.Status) {
 	row("order", "my aru %d, aru %d, highest %d, stable %d", s.Order.MyARU, s.Order.ARU, s.Order.Highest, s.Order.Stable)
 	row("delivered", "messages %d, packets %d; recovered packets %d, withheld messages %d", s.Order.DeliveredMessages, s.Order.DeliveredPackets, s.Order.Recovered, s.Order.Withheld)
 	row("windows", "%s of all daemons in a round, %d of one daemon, %d of them after the token (%s)", amount.Of(s.Windows.Global, "packet"), s.Windows.Personal, s.Windows.Accelerated, s.Windows.Reason)
-	writeBottleneck(row, s)
 	if !s.UsesUDP() {
 		return
 	}
@@ -506,20 +270,16 @@ func writeDatagrams(row rowFunc, s *api.Status) {
 	}
 }
 
-func writeClients(row rowFunc, s *api.Status, now time.Time) {
+func writeClients(row rowFunc, s *api.Status) {
 	row("clients", "sessions %d of %d, groups %d, accepted %d, refused %d, deliveries %d", s.Clients.Sessions, s.Host.MaxSessions, s.Clients.Groups,
 		s.Clients.Accepted, s.Clients.RefusedSessions, s.Clients.Deliveries)
 	if s.TLS != nil {
-		row("TLS", "%s", tlsText(s, now))
+		row("TLS", "%s", tlsText(s))
 	}
 	row("closed", "%s", counts(closedText(s.Clients.Closed)))
 	row("rules refused", "%s", counts(s.Clients.RefusedRequests))
-	blocked := ""
-	if s.Clients.Blocked {
-		blocked = "; all clients wait for a slow client"
-	}
-	row("queues", "%s for clients, slow clients %d (%s so far), %s dropped, all clients waited for slow clients for %v%s", amount.Of(s.Clients.QueuedBytes, "byte"),
-		s.Clients.SlowClients, amount.Of(s.Clients.SlowTimes, "time"), amount.Of(s.Clients.Dropped, "message"), s.Clients.BlockedTime, blocked)
+	row("queues", "%s for clients, slow clients %d (%s so far), %s dropped, all clients waited for slow clients for %v", amount.Of(s.Clients.QueuedBytes, "byte"),
+		s.Clients.SlowClients, amount.Of(s.Clients.SlowTimes, "time"), amount.Of(s.Clients.Dropped, "message"), s.Clients.BlockedTime)
 	row("calls", "%d to read from clients, %d to write to clients; event loop wake-ups %d", s.Clients.ReadCalls, s.Clients.WriteCalls, s.Host.Wakeups)
 	row("waiting", "%s of %s for the token; clients that do not read: %d", amount.Of(s.Clients.WaitingBytes, "byte"), amount.Of(s.Clients.WaitingClients, "client"), s.Clients.BlockedClients)
 	writeSlow(row, s.Slow)

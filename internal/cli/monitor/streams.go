@@ -4,7 +4,6 @@ package monitor
 
 import (
 	"fmt"
-	"time"
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
@@ -13,12 +12,12 @@ import (
 )
 
 // writeStreams prints the transport, its mutual TLS, and each stream.
-func writeStreams(row rowFunc, s *api.Status, now time.Time) {
+func writeStreams(row rowFunc, s *api.Status) {
 	if s.Transport != "" {
 		row("transport", "%s", transportText(s))
 	}
 	if t := s.PeerTLS; t != nil {
-		row("mutual TLS", "required between daemons on TCP%s", certificateText(t, "daemons", now))
+		row("mutual TLS", "required between daemons on TCP%s", certificateText(t))
 	}
 	key := "streams"
 	for _, x := range s.PeerStreams() {
@@ -65,19 +64,4 @@ func streamText(x *api.Stream) string {
 		text += "; last error (" + x.Fault + "): " + x.Error
 	}
 	return termsafe.Escape(text)
-}
-
-// writeStreamTroubles prints the streams that need an operator.
-func writeStreamTroubles(row rowFunc, s *api.Status, list lister) {
-	found := s.StreamFindings()
-	for i, f := range found {
-		if list == listSome && i == overviewRows {
-			row("", "and %d more", len(found)-i)
-			return
-		}
-		row("no stream", "%s", termsafe.Escape(f.Text))
-		if i == len(found)-1 || found[i+1].Next != f.Next || (list == listSome && i == overviewRows-1) {
-			row("", "%s", f.Next)
-		}
-	}
 }

@@ -33,14 +33,15 @@ func TestStatusOfStreams(t *testing.T) {
 	if err := errors.Join(writeStatus(&long, 500, r), writeSummary(&short, 500, r)); err != nil {
 		t.Fatal(err)
 	}
-	const trouble = "cannot connect to 10.0.0.3:4803: name \\u001b[2J evil \ufffd\n"
+	const trouble = "cannot connect to 10.0.0.3:4803: name \\u001b[2J evil \ufffd; "
+	ends := `the peer certificate "ring" ends on ` + end.UTC().Format(time.DateOnly)
 	for out, parts := range map[string][]string{
 		long.String(): {
-			"tcp; daemons dial 10.0.0.1:4803; connections rejected 5", "certificate for ring until", "expires in 2 days",
+			"tcp; daemons dial 10.0.0.1:4803; connections rejected 5", "certificate for ring until", ends,
 			"b at 10.0.0.2:4803: up, dials 2, 30 bytes queued, drops 7; announces 10.0.0.9:4803\n",
 			"10.0.0.3:4803: down, dials 9, 0 bytes queued, drops 0; last error (certificate): name", trouble,
 		},
-		short.String(): {trouble, "PeerCA", "expires in 2 days", "the queue of a stream was full"},
+		short.String(): {trouble, "PeerCA", ends, "the queue of a stream was full"},
 	} {
 		for _, want := range parts {
 			if !strings.Contains(out, want) {

@@ -3,6 +3,7 @@
 package monitor
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -29,18 +30,21 @@ func TestStatusTLS(t *testing.T) {
 		{nil, 0, "", ""},
 		{state(false, "none"), 15 * 24 * time.Hour, "enabled for TCP clients, without client certificates" + counts + until, ""},
 		{state(true, "required"), 15 * 24 * time.Hour, "required for TCP clients, client certificates required" + counts + until, ""},
-		{state(false, "optional"), 13*24*time.Hour + time.Hour, "enabled for TCP clients, client certificates optional" + counts + until + "; the certificate expires in 13 days: renew the certificate",
-			"TLS certificate expires in 13 days: renew the certificate"},
-		{state(false, "none"), 90 * time.Minute, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate expires in 1h30m0s: renew the certificate",
-			"TLS certificate expires in 1h30m0s: renew the certificate"},
-		{state(false, "none"), -time.Second, "enabled for TCP clients, without client certificates" + counts + until + "; the certificate has expired, and clients refuse it: renew the certificate",
-			"TLS certificate has expired, and clients refuse it: renew the certificate"},
+		{state(false, "optional"), 13*24*time.Hour + time.Hour, "enabled for TCP clients, client certificates optional" + counts + until,
+			`the certificate "db1, 10.0.0.1" ends on 2030-05-06`},
+		{state(false, "none"), 90 * time.Minute, "enabled for TCP clients, without client certificates" + counts + until,
+			`the certificate "db1, 10.0.0.1" ends on 2030-05-06 at 07:08 UTC`},
+		{state(false, "none"), -time.Second, "enabled for TCP clients, without client certificates" + counts + until,
+			`the certificate "db1, 10.0.0.1" expired on 2030-05-06 at 07:08 UTC`},
 		{&api.TLSState{ClientCertificates: "none"}, 0, "enabled for TCP clients, without client certificates" + counts, ""},
 	} {
 		s := &api.Status{TLS: x.tls, Clients: api.Clients{TLSConnections: 3, TLSHandshakes: 9, TLSFailures: 2}}
 		now := end.Add(-x.left)
 		if got := rowOf(statusOf(t, &Report{Status: s, when: now}), "TLS"); got != x.row {
 			t.Errorf("%+v, %v left:\n got  %q\n want %q", x.tls, x.left, got, x.row)
+		}
+		if got := rowOf(statusOf(t, &Report{Status: s, when: now}), "certificate"); !strings.HasPrefix(got, x.remark) {
+			t.Errorf("%+v, %v left: the warning is %q", x.tls, x.left, got)
 		}
 		if got := remark(s, now, listAll); got != x.remark {
 			t.Errorf("%+v, %v left: remark %q, want %q", x.tls, x.left, got, x.remark)

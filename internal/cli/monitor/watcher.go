@@ -157,7 +157,7 @@ func (w *Watcher) beside(ctx context.Context, t Target, r *Report) {
 	if r.Status == nil || len(r.Status.Members)+len(r.Status.Missing) < 2 {
 		return
 	}
-	if w.summary && len(r.Status.Members) > api.AtOnce && overloadText(&r.Status.Host) != "" {
+	if h := &r.Status.Host; w.summary && len(r.Status.Members) > api.AtOnce && (h.Starved || h.Slowdown > 1) {
 		return // the answers of so many daemons would add to the overload
 	}
 	if t.via != nil {

@@ -242,6 +242,6 @@ func TestDoctorNamesFaults(t *testing.T) {
 		`d1.* to d2: IP packets of 1400 bytes arrive, but longer ones get lost.*\n.* on the host of d1.*: ip link set dev e0 mtu 1400`,
 		`datagrams of d1.* do not arrive at d3\n  on the host of d3, permit them.* to any port 4803`,
 		`d1.* and d4 have different cluster keys\n  copy the file of ClusterKeyFile`,
-		`d5: its file differs from that of d1.*\n  copy the right file`,
+		`d5: uses a different configuration file than d1.*\n  copy the right file`,
 		`no way from d1.* to d6\n  start the host.* ping -c 3 10\.99\.0\.6`)
 }

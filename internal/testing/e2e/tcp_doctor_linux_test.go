@@ -296,7 +296,7 @@ func removeFromFiles(c *tcpCluster, removed *daemon) {
 	}
 	c.until("status to name the removal", func() bool {
 		text := removed.statusText()
-		return strings.Contains(text, "If it was removed, stop it") && !strings.Contains(text, "Test the network")
+		return strings.Contains(text, "was removed, stop it") && !strings.Contains(text, "test the network")
 	})
 }
 
