@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"evensong/internal/admin/api"
 	"evensong/internal/testing/testlong"
 )
 
@@ -74,6 +75,66 @@ func TestShippedFilesNameRealMetrics(t *testing.T) {
 			if !known[name] {
 				t.Errorf("%s names %s, which does not exist", path, name)
 			}
+		}
+	}
+}
+
+// alertKinds has the findings that each alert reports. An alert without any judges rates or scrapes, or waits until a
+// voter has long been incomplete. A status knows none of these.
+var alertKinds = map[string][]api.Kind{
+	"NotReady":            {api.KindNotReady},
+	"DaemonMissing":       {api.KindMissing},
+	"DaemonFlaps":         {api.KindFlapping},
+	"Stalls":              {api.KindStarved},
+	"WrongKey":            {api.KindWrongKey},
+	"SlowClient":          {api.KindSlowClient},
+	"CertificateExpires":  {api.KindExpiring},
+	"UpdatesWait":         {api.KindWaiting},
+	"UpdatesLost":         {api.KindLost},
+	"DataDamaged":         {api.KindDamaged},
+	"DataDiverged":        {api.KindDiverged},
+	"DataRepaired":        {api.KindRepaired},
+	"DiskFull":            {api.KindDiskFull},
+	"DiskFails":           {api.KindDiskFails},
+	"DataFull":            {api.KindFull},
+	"DataNearlyFull":      {api.KindNearlyFull},
+	"MachineFails":        {api.KindStopped, api.KindSnapshots},
+	"DiskMachineFails":    {api.KindStoreFails},
+	"DiskMachineDegraded": {api.KindStoreDegraded},
+	"MachineNearlyFull":   {api.KindCapacity},
+
+	"Down": nil, "ClusterDown": nil, "MembershipUnstable": nil, "PacketLoss": nil, "ReceiveBufferFull": nil,
+	"SendBufferFull": nil, "CommitsSlow": nil, "VoterIncomplete": nil,
+}
+
+// TestAlertsHaveTheWordsOfFindings: an alert says what "evensong status" says, and is critical if "status --check" fails.
+func TestAlertsHaveTheWordsOfFindings(t *testing.T) {
+	rule := regexp.MustCompile(`(?s)^(\w+).*severity: (\w+).*summary: >-\n(.*?)(\n\n|$)`)
+	labels := regexp.MustCompile(`^{{ \$labels\.(instance|peer) }}: | \({{ \$labels.kind }}\)`)
+	for _, text := range strings.Split(string(readShipped(t, alertsFile)), "- alert: Evensong")[1:] {
+		m := rule.FindStringSubmatch(text)
+		kinds, isListed := alertKinds[m[1]]
+		if !isListed {
+			t.Errorf("alertKinds lacks %s", m[1])
+		}
+		if kinds == nil {
+			continue
+		}
+		var texts []string
+		for _, k := range kinds {
+			texts = append(texts, k.Text)
+			if k.Level.Fails() != (m[2] == "critical") {
+				t.Errorf("%s has the severity %s, but %s has the level %s", m[1], m[2], k.Name, k.Level)
+			}
+		}
+		want := strings.Join(texts, ", or ") + "; "
+		if next := kinds[0].Next; next != "" {
+			want += next + `. For details, run "evensong status".`
+		} else {
+			want += `follow the advice of "evensong status".`
+		}
+		if got := labels.ReplaceAllString(strings.Join(strings.Fields(m[3]), " "), ""); got != want {
+			t.Errorf("%s:\n got %s\nwant %s", m[1], got, want)
 		}
 	}
 }

@@ -36,7 +36,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.instance }} serves no clients. Run "evensong status" there for the reason.
+            {{ $labels.instance }}: not ready; if this lasts, read its log. For details, run "evensong status".
 
       - alert: EvensongDaemonMissing
         expr: evensong_daemon_missing
@@ -44,8 +44,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} is not connected to daemon {{ $labels.peer }}. Start that daemon, or test the
-            network with "evensong doctor".
+            {{ $labels.peer }}: not connected; start it if it is stopped, or read its log. If it runs, test the network:
+            evensong doctor. For details, run "evensong status".
 
       # A rolling restart makes two changes for each daemon.
       - alert: EvensongMembershipUnstable
@@ -62,8 +62,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.peer }} stalls again and again, and stays out of the membership. Check whether its host swaps,
-            or limits its CPU time.
+            {{ $labels.peer }}: stalls again and again, and stays out until it is steady; check whether its host swaps,
+            or limits its CPU time. For details, run "evensong status".
 
       - alert: EvensongStalls
         expr: increase(evensong_stalls_total[15m]) > 3
@@ -71,7 +71,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} lacks CPU time. Give it more.
+            {{ $labels.instance }}: too little CPU time; give the daemons more CPU time: stop other work, or raise the
+            limit of their containers. For details, run "evensong status".
 
       - alert: EvensongPacketLoss
         expr: >-
@@ -107,8 +108,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} receives datagrams with a wrong cluster key. Find the sender in its log, and give
-            all daemons the same key.
+            {{ $labels.instance }}: datagrams with a wrong cluster key arrive; find the sender in the log, and give all
+            daemons the same ClusterKeyFile. For details, run "evensong status".
 
       - alert: EvensongSlowClient
         expr: evensong_sessions_slow > 0
@@ -116,7 +117,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A client of {{ $labels.instance }} does not read. Run "evensong status" there for its name, and restart it.
+            {{ $labels.instance }}: a client does not read; restart that client. For details, run "evensong status".
 
       # The warning begins when less than 14 days and less than a quarter of the lifetime remain.
       - alert: EvensongCertificateExpires
@@ -126,8 +127,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The TLS certificate of {{ $labels.instance }}, or one of its authorities, expires soon. Run
-            "evensong status" there to see which, and renew it.
+            {{ $labels.instance }}: a certificate or one of its authorities expires soon; replace the certificate's
+            files; the daemon reads them by itself. For details, run "evensong status".
 
   - name: evensong-data
     rules:
@@ -137,8 +138,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            No update commits at {{ $labels.instance }}, usually because the majority of the voters is lost. Run
-            "evensong status" there: it says which daemons to start.
+            {{ $labels.instance }}: updates are waiting; follow the advice of "evensong status".
 
       # A missing daemon has its own alert.
       - alert: EvensongVoterIncomplete
@@ -157,8 +157,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.instance }} has given up updates that may have been acknowledged. Run "evensong status" there,
-            save what you need, and run "evensong data acknowledge".
+            {{ $labels.instance }}: UPDATES MAY BE LOST; follow the advice of "evensong status".
 
       - alert: EvensongDataDamaged
         expr: evensong_data_damaged == 1
@@ -166,16 +165,16 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            The data files of {{ $labels.instance }} are damaged. Keep them. Check the disk, and run "evensong status"
-            there for the next step.
+            {{ $labels.instance }}: the files of the data are damaged; check the disk, and keep the files. The daemon
+            copies the data when a quorum of healthy voters is connected. For details, run "evensong status".
 
       - alert: EvensongDataDiverged
         expr: evensong_data_diverged == 1
         labels: {severity: critical}
         annotations:
           summary: >-
-            Half of the daemons have other data than {{ $labels.instance }}. Find out which is right, as
-            "evensong help recovery" says.
+            {{ $labels.instance }}: the replicated data of half of the daemons differs from this replica; find out which
+            is right: evensong help recovery. For details, run "evensong status".
 
       # A repair at the start comes before the first scrape, so it need not be an increase.
       - alert: EvensongDataRepaired
@@ -185,7 +184,9 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            {{ $labels.instance }} has repaired damaged files. Check its disk.
+            {{ $labels.instance }}: the daemon has replaced damaged files of replicated data; check the disk; the log
+            names the files. If the state directory has data.damaged-*, you can remove it. For details, run "evensong
+            status".
 
       - alert: EvensongDiskFull
         expr: evensong_data_disk_full == 1
@@ -193,7 +194,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            The disk of {{ $labels.instance }} lacks room for the data. Free space on it, or delete entries.
+            {{ $labels.instance }}: the disk of the state directory is nearly full; free some space, or delete entries.
+            For details, run "evensong status".
 
       - alert: EvensongDiskFails
         expr: evensong_data_disk_failing == 1 unless evensong_data_disk_full == 1
@@ -201,8 +203,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            {{ $labels.instance }} cannot write its data. Run "evensong status" there for the error, and repair the
-            disk or its permissions.
+            {{ $labels.instance }}: the disk fails; repair the disk, or free space if it is full. For details, run
+            "evensong status".
 
       - alert: EvensongDataFull
         expr: evensong_data_full == 1
@@ -210,8 +212,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            The data at {{ $labels.instance }} has reached its limit, so writes fail. Delete entries, or raise
-            DataLimit.
+            {{ $labels.instance }}: the replicated data is full, so writes that add data fail; delete entries, or raise
+            DataLimit. For details, run "evensong status".
 
       - alert: EvensongDataNearlyFull
         expr: evensong_data_bytes > 0.9 * evensong_data_bytes_max
@@ -219,7 +221,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            The data at {{ $labels.instance }} uses over 90 % of its limit. Delete entries, or raise DataLimit.
+            {{ $labels.instance }}: the replicated data is nearly full; delete entries, or raise DataLimit. For details,
+            run "evensong status".
 
       - alert: EvensongCommitsSlow
         expr: histogram_quantile(0.9, rate(evensong_data_commit_seconds_bucket[5m])) > 0.5
@@ -236,8 +239,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            A state machine at {{ $labels.instance }} has stopped, or its snapshots fail. Pause any rolling restart,
-            and follow the advice in the program's log.
+            {{ $labels.instance }}: the copy of a state machine has stopped, or the snapshots of a state machine fail;
+            follow the advice in the program's log. For details, run "evensong status".
 
       # Each daemon with a quorum sees the disk machines of the whole cluster.
       - alert: EvensongDiskMachineFails
@@ -248,8 +251,8 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: >-
-            A disk machine has the problem "{{ $labels.kind }}". Keep all stores, and follow the advice of
-            "evensong status" at {{ $labels.instance }}.
+            {{ $labels.instance }}: a disk machine fails ({{ $labels.kind }}); keep all stores. For details, run
+            "evensong status".
 
       - alert: EvensongDiskMachineDegraded
         expr: >-
@@ -259,8 +262,8 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A disk machine has the problem "{{ $labels.kind }}". Stop no further member, and follow the advice of
-            "evensong status" at {{ $labels.instance }}.
+            {{ $labels.instance }}: a disk machine is degraded ({{ $labels.kind }}); stop no further member. For
+            details, run "evensong status".
 
       - alert: EvensongMachineNearlyFull
         expr: evensong_machine_problems{kind="capacity"} > 0
@@ -268,5 +271,5 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: >-
-            A state machine at {{ $labels.instance }} is running out of capacity for its snapshots. Follow the advice
-            in the program's log.
+            {{ $labels.instance }}: a state machine is running out of capacity; follow the advice in the program's log.
+            For details, run "evensong status".
