@@ -24,12 +24,12 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 	}
 	text := statusOf(t, &Report{Status: s})
 	for _, want := range []string{
-		"  missing        c d; not connected; start it",
+		"  missing        c d: not connected; start it",
 		"  missing        datagrams with a wrong cluster key arrive; find the sender in the log",
 		"  address        the host does not have the address 192.0.2.1:4803; correct",
 		"  excluded       the file does not list daemon e, which wants to join; add it",
-		"  differs        b; uses a different configuration file than a: address of c differs; copy the right file",
-		"  differs        e; uses a different configuration file than a: only the other daemon lists e",
+		"  differs        b: uses a different configuration file than a: address of c differs; copy the right file",
+		"  differs        e: uses a different configuration file than a: only the other daemon lists e",
 	} {
 		if !strings.Contains(text, want) {
 			t.Errorf("no %q in\n%s", want, text)
@@ -123,7 +123,7 @@ func TestStatusNamesCutLinks(t *testing.T) {
 	s := &api.Status{Name: "a", Missing: []api.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
 		Lossy: []string{"c"}, CutLinks: []evs.Link{{From: "a", To: "b"}}}
 	text := statusOf(t, &Report{Status: s})
-	for _, want := range []string{"not pass from a to b", "b; running, but", "c; loses packets"} {
+	for _, want := range []string{"not pass from a to b", "b: running, but", "c: loses packets"} {
 		if !strings.Contains(text, want) || strings.Contains(text, "start it") {
 			t.Errorf("want %q, and no start, in\n%s", want, text)
 		}

@@ -20,7 +20,7 @@ func TestStatusFeatures(t *testing.T) {
 	}}
 	text := statusOf(t, &Report{Status: s})
 	if want := `  features       one
-  older release  b c; lacks features of the other daemons; upgrade it. Until then, the cluster does not use ` +
+  older release  b c: lacks features of the other daemons; upgrade it. Until then, the cluster does not use ` +
 		"two (does that), feature-9\n"; !strings.Contains(text, want) {
 		t.Errorf("want\n%sin\n%s", want, text)
 	}

@@ -53,7 +53,7 @@ func writeFindings(row rowFunc, s *api.Status, found []api.Finding, list lister)
 func findingText(f api.Finding, list lister) string {
 	text := f.Text + "; " + f.Next
 	if f.About != nil {
-		text = list.join(f.About) + "; " + text
+		text = list.join(f.About) + ": " + text
 	}
 	return termsafe.Escape(text)
 }

@@ -18,7 +18,7 @@ func TestFlappingIsNamed(t *testing.T) {
 		time.Sleep(400 * time.Millisecond)
 		flapping.resume()
 		time.Sleep(100 * time.Millisecond)
-		if out := sound.tool("status"); !strings.Contains(out, "d3; stalls again and again") {
+		if out := sound.tool("status"); !strings.Contains(out, "d3: stalls again and again") {
 			return out
 		}
 		return ""
