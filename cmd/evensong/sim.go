@@ -41,6 +41,9 @@ and check every guarantee.
 A schedule is one simulated run. Its seed determines all work, faults and delays. Schedules have consecutive seeds, and the
 report of a failure has the command that reproduces it.
 
+To watch a simulated cluster in a browser, open the simulator's page, whose address "evensong dev" prints. Its links
+have seeds of their own, which this command does not reproduce.
+
 Profiles:
 ` + strings.Join(lines, "\n"),
 		Example: `  evensong sim --schedules 1000

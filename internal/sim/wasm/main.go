@@ -8,6 +8,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"strconv"
 	"syscall/js"
 	"time"
@@ -33,7 +34,7 @@ func main() {
 		"open": function(func(args []js.Value) (answer, error) {
 			seed, err := strconv.ParseUint(args[0].String(), 10, 64)
 			if err != nil {
-				return answer{}, err
+				return answer{}, errors.New("its seed must be a whole number, such as 1")
 			}
 			actions, err := sim.ParseActions(args[1].String())
 			if err != nil {

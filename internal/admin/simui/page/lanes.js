@@ -4,6 +4,7 @@
 // not the clock. So quiet times take little space, and each message has one column.
 
 const lane = 40, gutter = 46, top = 6, height = 2 * top + lane * daemons.length;
+const longestGap = 3000; // a longer quiet time takes no more space, so the last items stay in view; in milliseconds
 
 // Layout finds the places of a history's items. It takes them in order of time.
 class Layout {
@@ -16,7 +17,7 @@ class Layout {
 
   x(time) {
     const mark = this.marks[Math.max(upTo(this.marks, time) - 1, 0)], passed = Math.max(time - mark.at, 0) / 1000;
-    return mark.x + 0.5 * Math.min(passed, 20) + 0.03 * Math.max(passed - 20, 0);
+    return mark.x + 0.5 * Math.min(passed, 20) + 0.03 * Math.min(Math.max(passed - 20, 0), longestGap);
   }
 
   // time is the inverse of x, at the nearest mark.

@@ -46,7 +46,7 @@ function play(on) {
   else requestAnimationFrame(frame);
 }
 
-// step goes to the next event: to the end of its microsecond.
+// step goes to the next event: to the end of its microsecond. After the last event, it stays.
 function step() {
   const from = time;
   for (let k = 0; k < 500; k++) {
@@ -55,7 +55,8 @@ function step() {
     if (run.over || run.failure) break;
     run.advance(run.end + 10000);
   }
-  show(Math.max(from, run.end));
+  show(chapter ? run.end : from); // a prepared history ends
+  if (!chapter) play(false);
 }
 
 function back() {

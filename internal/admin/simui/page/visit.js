@@ -210,9 +210,16 @@ $("heal").addEventListener("click", () => act("heal"));
 $("talk").addEventListener("click", () => act(talks() ? "hush" : "talk"));
 $("share").addEventListener("click", share);
 $("save").addEventListener("click", save);
+// After a click, Space is a shortcut again. A reader who has reached a control by keyboard presses it with Space.
+let clicked = false;
+addEventListener("pointerdown", () => { clicked = true; });
 addEventListener("keydown", (event) => {
-  const button = { " ": "play", ArrowLeft: "back", ArrowRight: "next" }[event.key];
-  if (!button || event.target !== document.body || event.ctrlKey || event.altKey || event.metaKey) return;
+  if (event.key === "Tab") clicked = false;
+  const button = { " ": "play", ArrowLeft: "back", ArrowRight: "next" }[event.key], { target } = event;
+  if (!button || event.ctrlKey || event.altKey || event.metaKey) return;
+  if (target.matches("select, input:not([type=checkbox])")) return; // these have their own keys
+  if (button === "play" && target !== document.body && !clicked) return;
+  if (clicked) target.blur();
   event.preventDefault();
   $(button).click();
 });

@@ -242,3 +242,27 @@ func compareHistories(t *testing.T, p *testbrowser.Page) {
 		t.Errorf("the browser has another history: %d bytes, here %d", len(got.Scene), len(want))
 	}
 }
+
+// TestShortcuts: the keys work after a click on a button. Steps after the last event keep the diagram in view.
+func TestShortcuts(t *testing.T) {
+	p, address := visit(t)
+	p.Go("about:blank")
+	p.Go(address + "#seed=1&do=60say.abd")
+	p.See("A shared moment.")
+	p.Click("On to the next event")
+	p.Press("Space")
+	p.Wait(`playing`)
+	p.Press("Space")
+	p.Wait(`!playing`)
+	p.Eval(`for (let i = 0; i < 40; i++) document.getElementById("next").click()`, nil)
+	p.Wait(`time === run.events.at(-1).at + 1 && document.querySelector("#lanes rect.message")`)
+
+	// A reader without a pointer presses buttons with Space.
+	p.Press("Tab")
+	p.Eval(`document.getElementById("back").focus()`, nil)
+	p.Press("Space")
+	p.Wait(`!playing && time < run.events.at(-1).at`)
+
+	p.Eval(`location.hash = "#seed=abc"`, nil)
+	p.See("This link does not work: its seed must be a whole number")
+}
