@@ -107,7 +107,7 @@ var alertKinds = map[string][]api.Kind{
 	"SendBufferFull": nil, "CommitsSlow": nil, "VoterIncomplete": nil,
 }
 
-// TestAlertsHaveTheWordsOfFindings: an alert says what "evensong status" says, and is critical if "status --check" fails.
+// TestAlertsHaveTheWordsOfFindings: an alert has the text of "status", and is critical if "status --check" fails.
 func TestAlertsHaveTheWordsOfFindings(t *testing.T) {
 	rule := regexp.MustCompile(`(?s)^(\w+).*severity: (\w+).*summary: >-\n(.*?)(\n\n|$)`)
 	labels := regexp.MustCompile(`^{{ \$labels\.(instance|peer) }}: | \({{ \$labels.kind }}\)`)

@@ -129,15 +129,22 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 			return
 		}
 		path, err := innerPath(r, 3)
-		control := http.NewResponseController(w)
-		_ = control.SetWriteDeadline(time.Time{}) // many turns take longer, and HTTP/2 cannot renew a passed deadline
 		var all Answers
 		if err == nil {
-			all.Daemons, err = s.askAll(mux, r, p, path)
+			all.Daemons, err = s.askAllPatiently(mux, w, r, p, path)
 		}
-		_ = control.SetWriteDeadline(time.Now().Add(answerTime))
 		reply(w, all, err)
 	}))
+}
+
+// askAllPatiently is askAll without a deadline for the reply until the answers are there.
+func (s *Server) askAllPatiently(here http.Handler, w http.ResponseWriter, r *http.Request, p *peer, path string) (
+	[]Answer, error,
+) {
+	control := http.NewResponseController(w)
+	_ = control.SetWriteDeadline(time.Time{}) // many turns take longer, and HTTP/2 cannot renew a passed deadline
+	defer func() { _ = control.SetWriteDeadline(time.Now().Add(answerTime)) }()
+	return s.askAll(here, r, p, path)
 }
 
 // innerPath is the path for the other daemon, with the query: all that follows so many slashes.

@@ -17,7 +17,7 @@ var parameters = map[string][]string{
 	"/readyz":        {"data", "first", "machines"},
 	"/v1/all/events": {"about", "after", "group", "limit"},
 	"/v1/events":     {"about", "after", "group", "limit"},
-	"/v1/groups":     {"after", "limit"},
+	"/v1/groups":     {"after", "limit", "prefix"},
 	"/v1/groups/{$}": {"name"},
 	"/v1/sessions":   {"after", "limit"},
 	"/v1/spaces":     {"after", "limit"},

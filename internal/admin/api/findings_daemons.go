@@ -12,7 +12,6 @@ import (
 	"evensong/internal/proto/detect"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/path"
-	"evensong/internal/shared/amount"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -152,7 +151,8 @@ func judgeSetup(s *Status) (out []Finding) {
 	h, d := &s.Host, &s.Data
 	for _, m := range slices.Concat(s.Members, s.Missing) {
 		if _, err := netip.ParseAddrPort(m.Address); err != nil && m.Address != "" {
-			find("correct the name in DNS, or write an address in the file", "the host name in %s has no address", m.Address)
+			find("correct the name in DNS, or write an address in the file",
+				"the host name in %s has no address", m.Address)
 		}
 	}
 	for _, m := range s.Strangers {
@@ -165,8 +165,8 @@ func judgeSetup(s *Status) (out []Finding) {
 	}
 	n := len(s.Members) + len(s.Missing)
 	if need := Duration(detect.TokenTimeoutFor(n)); h.FixedTimers && h.TokenTimeout < need {
-		find(removeTimers, "the file sets timers, and a token timeout of %v is too short: %s need %v",
-			h.TokenTimeout, amount.Of(n, "daemon"), need)
+		find(removeTimers, "the file sets timers, and a token timeout of %v is too short: %d daemons need %v",
+			h.TokenTimeout, n, need)
 	}
 	receive, send := h.Buffers()
 	for _, b := range []Buffer{receive, send} {

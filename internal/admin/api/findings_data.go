@@ -56,8 +56,8 @@ func judgeData(r advice.Reader, s *Status) (out []Finding) {
 			next(NoticeAdvice(r, n.Path)))
 	}
 	find(d.Disk != "", KindDiskFails.with("%s", d.Disk))
-	find(d.Disk == "" && d.DiskFull, KindDiskFull.says("%s. Without a quorum of healthy disks, writes that add data fail",
-		KindDiskFull.Text))
+	find(d.Disk == "" && d.DiskFull,
+		KindDiskFull.says("%s. Without a quorum of healthy disks, writes that add data fail", KindDiskFull.Text))
 	find(d.Diverged, KindDiverged.finding())
 	find(d.Damage != "", KindDamaged.says("%s", d.Damage))
 	find(d.Damage == "" && d.Repairs > 0, KindRepaired.says("since its start, %s", KindRepaired.Text))
@@ -89,14 +89,17 @@ func judgeReplicas(s *Status, all []*Status) (out []Finding) {
 		}
 	}
 	if d.LockWait > 0 {
-		f := KindLockWait.says("locks wait for %v more", (time.Duration(d.LockWait) + time.Second - 1).Truncate(time.Second))
+		seconds := (time.Duration(d.LockWait) + time.Second - 1).Truncate(time.Second)
+		f := KindLockWait.says("locks wait for %v more", seconds)
 		f.topic = f.Kind
 		out = append(out, f)
 	}
 	if d.UnfinishedImport {
+		roles := advice.Command("etcdctl --user root role").String()
+		next := fmt.Sprintf(`unless the import still runs, %v. To keep the keys as they are, find the role %s-* with `+
+			`"%s list", and run: %[3]s delete ROLE`, advice.FinishImport, data.ImportMark, roles)
 		out = append(out, KindImport.says("%s to clients without a login. Keys can be missing", KindImport.Text).
-			next("unless the import still runs, "+advice.FinishImport.String()+". To keep the keys as they are, find the "+
-				"role "+data.ImportMark+"-* with \"etcdctl --user root role list\", and run: etcdctl --user root role delete ROLE"))
+			next(next))
 	}
 	return out
 }

@@ -2,14 +2,13 @@
 
 // The daemons: the state of each, and their common state.
 
-import { $, count, duration, empty, fill, list, make, number, rate, say, sentence } from "./dom.js";
+import { $, bytes, count, duration, empty, fill, list, make, number, rate, say } from "./dom.js";
+import * as findings from "./findings.js";
 import * as ring from "./ring.js";
-
-const starved = "too little CPU time";
 
 let before = new Map(); // counters of the last answer, by the daemon's ID
 let few = 16; // daemons to list
-let last = []; // the last arguments of show
+let last = null; // the last argument of show
 let slowest = new Map(); // the clients with the longest queues, by daemon
 
 // slow returns the clients with the longest queues, by daemon.
@@ -38,45 +37,43 @@ function delay(seconds) {
 }
 
 // describe returns the state of a daemon for the table. own is the status of the daemon that serves the page.
-function describe({ name, answer, error, unasked }, own) {
+function describe({ name, answer, error, unasked }, own, found) {
   const d = { name, status: answer, rates: answer ? rates(answer) : null, kind: "", mark: "", text: "connected", missing: false };
+  const finding = findings.of(name, found);
   if (answer) {
-    if (!answer.ready) Object.assign(d, { kind: "bad", mark: "…", text: answer.not_ready || "not ready" });
-    if (answer.host.starved) Object.assign(d, { kind: "bad", mark: "!", text: starved, starved: true });
     if (answer.draining) d.text = `is being drained; ${count(answer.draining.sessions, "client")} left`;
-    if (own.slow.daemon === name) Object.assign(d, { kind: "bad", mark: "!", text: "delays the others" });
+    if (finding) Object.assign(d, { kind: "bad", mark: "!", text: finding.summary });
   } else if (own.members.some((m) => m.name === name)) {
     Object.assign(d, { kind: "bad", mark: "?", text: error.error, mute: !unasked });
   } else {
-    Object.assign(d, { kind: "bad", mark: "×", text: error.error.replace(`daemon ${name} is `, ""), missing: true });
-    if (own.missing?.some((m) => m.name === name && m.overloaded)) {
-      Object.assign(d, { text: `not connected; heard lately, but probably with ${starved}`, starved: true });
-    }
-    if (own.flapping?.includes(name)) {
-      Object.assign(d, { text: "stalls again and again, and stays out until it is steady", starved: true });
-    }
-    if (own.partition && (own.partition.components[name] ?? 0) !== own.partition.component) d.text = "cut off by the partition";
+    const why = error.error.replace(`daemon ${name} is `, ""); // it has the time, which the plain finding lacks
+    const text = finding && finding.kind !== "missing" ? finding.summary : why;
+    Object.assign(d, { kind: "bad", mark: "×", text, missing: true });
   }
-  if (own.late?.includes(name)) Object.assign(d, { kind: "bad", text: "answers late, and stays out" });
   return d;
 }
 
-// show shows the daemons. every is the time between two answers of the others, in seconds; zero: as often as own.
-export function show(all, own, every) {
-  last = [all, own, every];
-  const daemons = all.map((d) => describe(d, own));
+// show shows the daemons. own is the status of the page's daemon, accepts says which updates its data accepts, and
+// found are the findings. every is the time between two answers of the others, in seconds; zero: as often as own.
+export function show(view) {
+  last = view;
+  const { all, own, accepts, found, every } = view;
+  const daemons = all.map((d) => describe(d, own, found));
+  const failure = found.find(findings.fails);
   const missing = daemons.filter((d) => d.missing).map((d) => d.name);
   slowest = new Map(daemons.filter((d) => d.status).map((d) => [d.name, d.status.slow.sessions]));
-  document.title = (missing.length ? `${missing.length} missing: ` : "") + (own.cluster || "Evensong");
+  const alarm = failure ? "Failure: " : missing.length ? `${missing.length} missing: ` : "";
+  document.title = alarm + (own.cluster || "Evensong");
   say($("cluster"), own.cluster);
-  const late = daemons.filter((d) => d.starved).map((d) => d.name);
   const trouble = troubleOf(daemons, missing, own);
   const well = daemons.length === 1 ? "The daemon is running." : `All ${daemons.length} daemons are connected.`;
-  headline((trouble || well) + (late.length ? ` ${sentence(starved)}: ${list(late)}.` : ""), trouble || late.length);
+  headline((trouble || well) + (failure ? ` ${findings.title(failure)}.` : ""), trouble || failure);
+  $("demo").hidden = !isDemo();
   say($("source"), `As daemon ${own.name} sees it` + (every ? `. It asks the others every ${duration(every)}` : ""));
   partition(own.partition, daemons);
-  waits(own);
-  facts(own);
+  findings.show(found, daemons.length);
+  facts(own, accepts);
+  voters(own);
   ring.show(daemons);
   // If the table cannot show all daemons, it begins with those that have problems.
   const rows = daemons.length > few ? [...daemons.filter((d) => d.kind), ...daemons.filter((d) => !d.kind)] : daemons;
@@ -107,10 +104,13 @@ function headline(text, bad) {
   $("headline").className = bad ? "bad" : "";
 }
 
-// silent shows that the page's daemon does not answer. Its last data stays.
-export function silent(name, error) {
-  const why = error instanceof TypeError || error.name === "TimeoutError" ? "" : " " + error.message;
-  headline(`Daemon ${name || "here"} does not answer.${why} The page tries again.`, true);
+const isDemo = () => /^dev-\d+-\d+$/.test($("cluster").textContent);
+
+// silent shows that the page gets no status. answer is the server's error, if one has answered. The last data stays.
+export function silent(name, answer) {
+  const none = isDemo() ? "The demo does not answer. If it has ended, open the address that the next one prints."
+    : `Daemon ${name || "here"} does not answer. The page tries again.`;
+  headline(answer || none, true);
   document.title = `No answer: ${$("cluster").textContent || "Evensong"}`;
 }
 
@@ -120,13 +120,17 @@ export function refused() {
   say($("source"), "To see the daemons, add the word operate to its rights in the daemon's token file.");
 }
 
-// waits shows why updates of the data wait. The daemon's reason offers a recovery, which is wrong while the missing
-// voters are only behind an operator's partition.
-function waits({ data, partition: p }) {
-  $("waits").hidden = data.commits || !data.voters?.length;
-  const cutOff = p && data.voters?.some((v) => (p.components[v.name] ?? 0) !== p.component);
-  const heal = "this side of the partition has too few voters. To end the partition now: evensong monitor heal";
-  say($("waits"), `Updates of the data wait: ${cutOff ? heal : data.reason}`);
+// voters shows the voters and the size of all data.
+function voters({ data, members }) {
+  const state = (v) => (!members.some((m) => m.name === v.name) ? "not connected"
+    : data.commits && !v.complete ? "not complete" : ""); // without a quorum, no voter counts as complete
+  $("voters-line").hidden = !data.voters?.length;
+  fill($("voters"), data.voters ?? [], (v) => v.name, () => make("li"), (e, v) => {
+    say(e, state(v) ? `${v.name}: ${state(v)}` : v.name);
+    e.className = state(v) ? "name bad" : "name";
+  });
+  const place = data.durability === "disk" ? "on disk" : "in memory";
+  say($("usage"), `${bytes(data.bytes)} of ${bytes(data.limit)}, ${place}`);
 }
 
 function partition(p, daemons) {
@@ -152,22 +156,18 @@ function roundTrips(trips) {
 // tokenTimeout describes the token timeout in force.
 function tokenTimeout(host) {
   const text = delay(host.token_timeout_seconds);
-  if (host.needed_token_timeout_seconds) return `${text}, too short for the round trips: run evensong doctor`;
   if (host.timers_round_trip_seconds) return `${text}, for round trips up to ${delay(host.timers_round_trip_seconds)}`;
   return text;
 }
 
-function facts(own) {
+function facts(own, accepts) {
   const items = [];
   if (own.primary !== "unclaimed") items.push(["Primary component", own.primary]);
-  items.push(["Replicated data", own.data.commits ? "accepts updates" : "accepts no updates"]);
+  items.push(["Replicated data", accepts]);
   const trips = Object.entries(own.round_trips_seconds ?? {});
   if (trips.length) items.push(["Round trips", roundTrips(trips)]);
   items.push(["Token timeout", tokenTimeout(own.host)]);
   if (own.data.lease) items.push(["Lease of locks", delay(own.data.lease)]);
-  if (own.host.slowdown > 1) items.push(["Timers", `${own.host.slowdown} times as long, because daemons answer late`]);
-  if (own.data.damage) items.push(["Damaged data", own.data.damage]);
-  if (own.data.unacknowledged) items.push(["Updates may be lost", `see the status of ${own.data.unacknowledged.join(", ")}`]);
   fill($("facts"), items, ([name]) => name, ([name]) => {
     const e = make("div");
     say(make("dt", "", e), name);
@@ -187,15 +187,15 @@ function row(d) {
 
 $("more-daemons").addEventListener("click", () => {
   few = Infinity;
-  show(...last);
+  show(last);
 });
 
 export function clear() {
   before = new Map();
   slowest = new Map();
   ring.clear();
-  for (const id of ["daemons", "facts"]) empty($(id));
+  for (const id of ["daemons", "facts", "voters", "findings"]) empty($(id));
   for (const id of ["headline", "source", "cluster"]) say($(id), "");
-  $("partition").hidden = $("waits").hidden = true;
+  for (const id of ["partition", "demo", "voters-line", "more-findings"]) $(id).hidden = true;
   document.title = "Evensong";
 }

@@ -1,6 +1,6 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// The replicated data: voters, spaces, their maps, counters and state machines, and the keys of a map.
+// The replicated data: spaces, their maps, counters and state machines, and the keys of a map.
 
 import { dataPatience, entries, get } from "./api.js";
 import { $, bytes, count, duration, empty, fill, make, number, say } from "./dom.js";
@@ -12,7 +12,7 @@ const preview = 120; // bytes of a value in the table
 const mostShown = 32 << 10; // bytes of a value in its window; a browser needs seconds to lay out a megabyte
 const longestPrefix = 256; // characters that always fit the daemon's limit for a prefix
 
-// changes tells when the reader wants other data: "list" for another page or map, and "space" for another space.
+// changes tells when the reader wants other data: "list" for another page or map, and "locks" for another lockSpace.
 export const changes = new EventTarget();
 const tell = (what) => changes.dispatchEvent(new Event(what));
 
@@ -20,37 +20,22 @@ const spaces = new Pager("spaces", "spaces", () => tell("list"));
 const objects = new Pager("objects", "maps and counters", () => tell("list"));
 const keys = new Pager("keys", "keys", () => tell("list"));
 
-export let space = ""; // that the reader has chosen
+let space = ""; // that the reader has chosen
+export let lockSpace = ""; // the last chosen space that can have locks: those of etcd's clients are among their keys
+export let frozen = false; // the daemon's copy gets no updates
 let map = "";
 const isEtcd = () => space === "etcd" && map === "keys";
-
-// voters shows the voters and the size of all data, from the status of the page's daemon.
-export function voters(own) {
-  const { data } = own, connected = new Set(own.members.map((m) => m.name));
-  const problem = (v) => {
-    if (!connected.has(v.name)) return "not connected";
-    if (v.disk) return `disk ${v.disk}`;
-    if (v.outdated) return "needs an upgrade";
-    return data.commits && !v.complete ? "lacks updates" : ""; // without a majority, no voter counts as complete
-  };
-  $("voters-line").hidden = !data.voters?.length;
-  fill($("voters"), data.voters ?? [], (v) => v.name, () => make("li"), (e, v) => {
-    say(e, problem(v) ? `${v.name}: ${problem(v)}` : v.name);
-    e.className = problem(v) ? "name bad" : "name";
-  });
-  const place = data.durability === "disk" ? "on disk" : "in memory";
-  say($("usage"), `${bytes(data.bytes)} of ${bytes(data.limit)}, ${place}`);
-}
 
 // ask shows the chosen pages. It returns about how many bytes that took.
 export async function ask() {
   const page = await spaces.load((last) => get(`/v1/spaces?${new URLSearchParams({
     limit: rows.spaces, after: last?.space ?? "" })}`, dataPatience), "");
-  const none = !page.entries.length && !spaces.trail.length;
+  const names = page.entries.map((e) => e.space), none = !names.length && !spaces.trail.length;
   if (none) chooseSpace("");
-  else if (!space) chooseSpace(firstSpace(page.entries.map((e) => e.space)));
+  else if (!space) chooseSpace(first(["etcd", "main"], names));
+  if (lockSpace === "etcd") chooseLocks(first(["main", ...names.filter((n) => n !== "etcd")], names));
   $("browser").hidden = none;
-  $("stale").hidden = none || Boolean(page.error) || page.status.commits;
+  frozen = !none && page.status?.commits === false;
   say($("data-note"), none && page.error ? page.error.message : rights(page.hidden, none));
   fill($("spaces"), page.entries, (e) => e.space, (e) => item(e.space, chooseSpace),
     (li, e) => mark(li, bytes(e.size), e.space === space));
@@ -58,8 +43,8 @@ export async function ask() {
   return map ? askKeys() : 0;
 }
 
-// The daemon lists the space of etcd's programs only if they use it.
-const firstSpace = (names) => ["etcd", "main"].find((name) => names.includes(name)) ?? names[0] ?? "";
+// first returns the first wanted name that exists, or else any. The space of etcd exists only if programs use it.
+const first = (wanted, names) => wanted.find((name) => names.includes(name)) ?? names[0] ?? "";
 
 function rights(hidden, none) {
   if (!hidden) return none ? "There is no data yet. Store a key with: evensong kv put MAP/KEY VALUE" : "";
@@ -116,7 +101,13 @@ function chooseSpace(name) {
   objects.reset();
   empty($("objects"));
   chooseMap("");
-  tell("space");
+  if (name !== "etcd" || !lockSpace) chooseLocks(name);
+}
+
+function chooseLocks(name) {
+  if (name === lockSpace) return;
+  lockSpace = name;
+  tell("locks");
 }
 
 function chooseMap(name) {
@@ -136,8 +127,8 @@ const keyOf = (entry) => entry.key ?? decode(atob(entry.key_bytes));
 const after = (entry) => ({ after: entry?.key, after_bytes: entry?.key_bytes?.replaceAll("+", " ") });
 const list = (query) => entries([space, map], { ...query, raw: true, tree: isEtcd() });
 
-// Kubernetes keeps its Secrets under such keys. The table hides their values until the reader opens one.
-const isSecret = (key) => isEtcd() && /(^|\/)secrets?\//i.test(key);
+// The table hides each value below secrets/ until the reader opens its key. Kubernetes keeps its Secrets there, too.
+const isSecret = (key) => /(^|\/)secrets?\//i.test(`${map}/${key}`);
 
 async function askKeys() {
   const page = await keys.load((last) =>
@@ -236,6 +227,6 @@ export function clear() {
   close();
   chooseSpace("");
   spaces.reset();
-  for (const id of ["spaces", "voters"]) empty($(id));
-  $("voters-line").hidden = true;
+  empty($("spaces"));
+  frozen = false;
 }

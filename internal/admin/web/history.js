@@ -6,6 +6,7 @@ import { $, count, empty, fill, list, make, moment, say, sentence } from "./dom.
 
 const most = 1000; // events that the page keeps
 const near = 5000; // events of several daemons within this time are combined, in milliseconds
+const often = 60_000; // an event that repeats within this time is combined, in milliseconds
 const crowd = 4; // this many consecutive group changes become one line
 const trouble = ["ring-left", "stall", "overload", "silence", "flapping", "lossy", "late", "cut", "packet-size",
   "network", "client", "damage", "loss"]; // unless it is over
@@ -13,26 +14,30 @@ const trouble = ["ring-left", "stall", "overload", "silence", "flapping", "lossy
 const happened = new Map();
 let shown = 12;
 
-// changes adds the last membership changes of a daemon. Later events can have removed them from its history.
-export function changes(list, now) {
-  for (const c of list) membership(c, now - c.age_seconds * 1000);
+// A report's time is better with a higher rank. The clock of the page's own daemon is also that of the group events.
+const estimated = 0, ofOther = 1, ofOwn = 2;
+
+// changes adds the last membership changes from a status of some time. The history may not have them anymore.
+export function changes(list, time) {
+  for (const c of list) membership(c, time - c.age_seconds * 1000, estimated);
 }
 
-// membership adds a change. All its members report it. The best report has the fewest joined and gone daemons, because
-// it is from the larger side. Among equal reports, the event of the page's own daemon wins: its time has the clock of
-// the group events.
-function membership(c, time, own) {
+// membership adds a change. All its members report it. The best text has the fewest joined and gone daemons, because it
+// is from the larger side. The best time can be from another report.
+function membership(c, time, rank) {
   const gone = c.gone ?? [], joined = c.joined ?? [], members = c.members ?? [], causes = c.causes ?? [];
   const key = "ring " + c.ring, moved = gone.length + joined.length;
   if (!moved && members.length === 1) return; // a start has its own event
-  const known = happened.get(key)?.moved;
-  if (known < moved || known === moved && !own) return;
+  const h = happened.get(key) ?? { key, rank: -1, moved: Infinity };
+  happened.set(key, h);
+  if (rank > h.rank) Object.assign(h, { rank, time, id: c.id ?? 0 });
+  if (h.moved < moved || h.moved === moved && rank !== ofOwn) return;
   const parts = [];
   if (gone.length) parts.push(`${list(gone)} left`);
   if (joined.length) parts.push(`${list(joined)} joined ${list(members.filter((m) => !joined.includes(m)))}`);
   const reason = (x) => sentence(causes.length > 1 && x.daemons?.length ? `${list(x.daemons)}: ${x.reason}` : x.reason);
-  happened.set(key, {
-    key, time, id: c.id ?? 0, moved, kind: gone.length ? "bad gone" : "good",
+  Object.assign(h, {
+    moved, kind: gone.length ? "bad gone" : "good",
     text: parts.join("; ") || "The same daemons formed a new ring",
     detail: [`Connected: ${list(members)}`, ...causes.map(reason)],
   });
@@ -43,7 +48,7 @@ export function events(daemon, all, here) {
   for (const e of all) {
     const time = Date.parse(e.time);
     if (e.kind === "membership") {
-      membership(e, time, here);
+      membership(e, time, here ? ofOwn : ofOther);
     } else if (e.kind !== "group") {
       single(daemon, e, time);
     } else if (here) {
@@ -81,12 +86,15 @@ function words(h) {
   return { ...h, text, detail: detail ? [h.client ? detail : sentence(detail)] : [] };
 }
 
-// lines returns the events to show. It combines group changes, because thousands of them would hide the other events.
+// lines returns the events to show. It combines group changes, and the repeats of an event between two membership
+// changes, because they would hide the other events.
 function lines(newest) {
   const out = [];
   let change = null; // the last membership change; the next events in the list are earlier
+  const repeats = new Map(); // the lines since that change, by their event
   for (let i = 0; i < newest.length; ) {
-    const h = newest[i];
+    const h = newest[i], event = h.said && JSON.stringify([h.said, h.client, h.by, h.daemons]);
+    const line = repeats.get(event);
     let end = i + 1;
     while (h.group && newest[end]?.group) end++;
     const run = newest.slice(i, end);
@@ -97,9 +105,14 @@ function lines(newest) {
     } else if (h.fault && change && change.time - h.time < near) { // the reason for that change
       const { text, detail } = words(h);
       change.detail.push(detail.length ? `${text} (${list(detail).replace("At", "at")})` : text);
+    } else if (line && line.since - h.time < often) {
+      Object.assign(line, { key: h.key, since: h.time, times: line.times + 1 });
     } else {
-      out.push(...run.map(words));
-      if (h.moved !== undefined) change = out.at(-1);
+      out.push(...run.map((x) => ({ ...words(x), since: x.time, times: 1 })));
+      if (event) repeats.set(event, out.at(-1));
+      if (h.moved === undefined) continue;
+      change = out.at(-1);
+      repeats.clear();
     }
   }
   return out;
@@ -139,7 +152,8 @@ function update(e, h) {
     fill(text.lastChild, h.run.slice(0, 50), (x) => x.key, () => make("li", "name"), (li, x) => say(li, x.text));
   } else {
     say(text, h.text);
-    fill(detail, h.detail, (x) => x, () => make("span", "detail name"), say);
+    const repeats = h.times > 1 ? [`${count(h.times, "time")} since ${moment(h.since)}`] : [];
+    fill(detail, [...h.detail, ...repeats], (x) => x, () => make("span", "detail name"), say);
   }
 }
 

@@ -24,6 +24,7 @@ export function clients(daemons, slowest) {
   const shown = all.slice(0, few);
   say($("clients-count"), !total ? "No clients are connected."
     : shown.length === total ? count(total, "client")
+    : shown.some((s) => !s.queued_bytes) ? `${number(shown.length)} of ${count(total, "client")}`
     : shown.length ? `The ${number(shown.length)} slowest of ${count(total, "client")}`
     : `${count(total, "client")}, and none lags`);
   $("clients-table").hidden = !shown.length;
@@ -63,7 +64,8 @@ export function groups(page, members) {
   const shown = page.groups.length;
   say($("groups-count"), shown < page.total ? `${number(shown)} of ${count(page.total, "group")}`
     : page.total ? count(page.total, "group") : "There are no groups.");
-  $("more-groups").hidden = shown >= page.total || shown >= 1000;
+  $("more-groups").hidden = !page.next || shown >= 1000;
+  $("groups-prefix").hidden = page.total <= fewGroups && !$("groups-prefix").value;
   fill($("groups"), page.groups, (g) => g.name, (g) => {
     const e = make("details"), summary = make("summary", "", e);
     title(make("span", "name", summary), g.name);
@@ -101,5 +103,6 @@ async function open(e, name, members) {
 export function clear() {
   last = [];
   few = fewAtFirst;
+  $("groups-prefix").value = "";
   for (const id of ["clients", "groups"]) empty($(id));
 }

@@ -3,6 +3,7 @@
 // The locks and elections of a space, as "evensong locks" shows them. Each is a map, whose oldest entry holds it.
 
 import { entries, now } from "./api.js";
+import { frozen } from "./data.js";
 import { $, count, duration, empty, fill, make, number, say } from "./dom.js";
 import { Pager } from "./pager.js";
 import { decode, shorten, write } from "./text.js";
@@ -62,6 +63,7 @@ function program(entry) {
 }
 
 function state(entry) {
+  if (frozen) return "last known; it may have ended"; // without a quorum, no entry ends
   if (entry.permanent) return "a permanent entry; evensong lock --break deletes it";
   if (entry.ttl && entry.key.startsWith("!broken/")) return `broken; passes on in ${duration(entry.ttl)}`;
   const asked = /@(\d{1,10})$/.exec(entry.key);

@@ -6,6 +6,7 @@ import { Failed, Forgotten, get, now, setToken, token } from "./api.js";
 import { $, moment, say } from "./dom.js";
 import * as daemons from "./daemons.js";
 import * as data from "./data.js";
+import { fails } from "./findings.js";
 import * as history from "./history.js";
 import * as lists from "./lists.js";
 import * as locks from "./locks.js";
@@ -30,11 +31,13 @@ const othersPatience = () => 3000 + 5000 * Math.ceil(size / atOnce); // the daem
 const allEvery = () => (size > atOnce ? 4 * size * size : 0);
 
 // Each part of the page sends its own requests, so that a slow answer does not delay the others.
-const part = (id, every, ask) => ({ id, every, ask, at: 0, failure: null, busy: false, again: false, timer: 0 });
+// A part with a copy shows the daemon's copy of the data.
+const part = (id, every, ask, copy) =>
+  ({ id, every, ask, copy, at: 0, failure: null, busy: false, again: false, timer: 0 });
 const status = part("daemons-part", 2000, askStatus);
 const others = [part("history-part", 4000, askHistory), part("clients-part", 4000, askClients), part("groups-part", 4000, askGroups)];
-const dataPart = part("data-part", 4000, async () => pace(dataPart, await data.ask()));
-const locksPart = part("locks-part", 4000, async () => pace(locksPart, await locks.ask(data.space)));
+const dataPart = part("data-part", 4000, async () => pace(dataPart, await data.ask()), true);
+const locksPart = part("locks-part", 4000, async () => pace(locksPart, await locks.ask(data.lockSpace)), true);
 const cluster = [status, ...others], parts = [...cluster, dataPart, locksPart];
 
 const pace = (p, bytes) => { p.every = Math.max(4000, bytes / dataRate); };
@@ -43,19 +46,29 @@ const ask = (path) => get(path, /^.v1.(all|daemons)/.test(path) ? othersPatience
 
 async function askStatus() {
   const back = !here || status.failure;
-  const own = await ask("/v1/status"); // "evensong dev" can let another daemon answer
+  const report = await ask("/v1/findings"); // "evensong dev" can let another daemon answer
+  const own = report.daemons[0].answer, time = Date.parse(report.time);
   size = own.members.length + (own.missing?.length ?? 0);
   others[1].every = Math.max(4000, allEvery());
   const all = await askAll(own);
   here = own.name;
   newest = new Map(all.filter((d) => d.answer).map((d) => [d.name, d.answer.last_event]));
-  daemons.show(all, own, allEvery() / 1000);
-  data.voters(own);
+  daemons.show({ all, own, accepts: report.data, found: findings(report, own), every: allEvery() / 1000 });
   locks.total(own);
   // The history must not be ahead of the headline, so it takes only reports from the same ring.
-  for (const d of all) if (d.answer?.ring === own.ring) history.changes(d.answer.changes, now());
+  for (const { answer } of all) {
+    if (answer?.ring === own.ring) history.changes(answer.changes, answer === own ? time : asked.time);
+  }
   if (back) others.forEach(turn);
   else if (news().length) turn(others[0]);
+}
+
+// findings returns those of all daemons. If their answers are older than the report of this one, it comes first.
+function findings(report, own) {
+  if (asked.ring !== own.ring) return report.findings;
+  if (asked.time + status.every / 2 > Date.parse(report.time)) return asked.findings;
+  const others = asked.findings.filter((f) => !f.daemons.includes(own.name));
+  return [...report.findings, ...others].sort((a, b) => fails(b) - fails(a));
 }
 
 // askAll returns the status of all daemons. In a large cluster, it asks them seldom, and sooner after a membership
@@ -63,7 +76,9 @@ async function askStatus() {
 // the status of this daemon says which ones are connected.
 async function askAll(own) {
   if (!asking && (!asked || Date.now() - asked.at >= allEvery() / (asked.ring === own.ring ? 1 : 4))) {
-    asking = ask("/v1/all/status").then((a) => { asked = { all: a.daemons, at: Date.now(), ring: own.ring }; });
+    asking = ask("/v1/all/findings").then((a) => {
+      asked = { all: a.daemons, findings: a.findings, time: Date.parse(a.time), at: Date.now(), ring: own.ring };
+    });
     asking.catch(() => {}).then(() => { asking = null; });
   }
   await (asked ? Promise.race([asking, new Promise((go) => setTimeout(go, brief))]) : asking);
@@ -106,7 +121,8 @@ async function askClients() {
 }
 
 async function askGroups() {
-  lists.groups(await ask("/v1/groups?limit=" + groups), (name) => ask("/v1/groups/" + encodeURIComponent(name)));
+  const page = await ask(`/v1/groups?${new URLSearchParams({ limit: groups, prefix: $("groups-prefix").value })}`);
+  lists.groups(page, (name) => ask("/v1/groups/" + encodeURIComponent(name)));
 }
 
 // turn sends a part's request, and repeats it after a pause. A hidden page sends none.
@@ -144,18 +160,34 @@ function showOnlyData() {
   age();
 }
 
-// age marks the parts with old data: their requests failed, or the browser slept.
+// whyOld says why a part is not current. It is empty if the part is.
+function whyOld(p) {
+  const failure = status.failure ?? p.failure;
+  const late = p.at && (failure || Date.now() - p.at > p.every + othersPatience()); // or the browser slept
+  const at = status.failure && status.at ? Math.min(p.at, status.at) : p.at; // the history asks only after news
+  const asOf = late ? `as of ${moment(at + now() - Date.now())}` : "";
+  const error = !status.failure && p.failure instanceof Failed ? p.failure.message : "";
+  const frozen = p.copy && data.frozen ? "This may be old: the daemon shows its own copy, and gets no updates." : "";
+  return [asOf, error].filter(Boolean).join(". ") || frozen;
+}
+
+// age marks all parts that are not current.
 function age() {
   $("ask").hidden = Boolean(token());
   $("shown").hidden = $("forget").hidden = !token() || !(status.at || status.failure || !operates);
   $("shown").classList.toggle("only-data", !operates);
+  const mark = (e, why) => {
+    e.classList.toggle("old", Boolean(why));
+    say(e.querySelector(".age"), why);
+  };
   for (const p of parts) {
-    const old = p.at && (p.failure || Date.now() - p.at > p.every + othersPatience());
-    $(p.id).hidden = !p.at || p === locksPart && !data.space;
-    $(p.id).classList.toggle("old", Boolean(old));
-    say($(p.id).querySelector(".age"), old ? `as of ${moment(p.at + now() - Date.now())}` : "");
+    const why = whyOld(p);
+    $(p.id).hidden = !p.at && !why || p === locksPart && !data.lockSpace;
+    $(p.id).classList.toggle("unloaded", !p.at);
+    mark($(p.id), why);
   }
-  if (status.failure) daemons.silent(here, status.failure);
+  mark($("notices-part"), whyOld(status));
+  if (status.failure) daemons.silent(here, status.failure instanceof Failed && status.failure.message);
   if (!operates) daemons.refused();
 }
 
@@ -203,7 +235,8 @@ $("more-groups").addEventListener("click", () => {
   turn(parts[3]);
 });
 data.changes.addEventListener("list", () => again(dataPart));
-data.changes.addEventListener("space", () => {
+$("groups-prefix").addEventListener("input", () => again(parts[3]));
+data.changes.addEventListener("locks", () => {
   locks.leave();
   again(locksPart);
 });

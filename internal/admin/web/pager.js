@@ -60,7 +60,7 @@ export class Pager {
     try {
       page = await ask(this.trail.at(-1));
     } catch (error) {
-      if (!(error instanceof Failed) || error.status === 401) throw error;
+      if (!(error instanceof Failed) || error.status === 401 || error.status >= 500) throw error; // the card ages
       page = { entries: [], error };
     }
     if (wish !== this.wish) throw new Forgotten();

@@ -195,7 +195,8 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 type rowFunc func(key, format string, a ...any)
 
 func writeMembership(row rowFunc, s *api.Status, found []api.Finding) {
-	row("state", "%s; %s, groups %s", stateText(s, found), familiar(s.State, states), familiar(s.GroupState, groupStates))
+	row("state", "%s; %s, groups %s", stateText(s, found),
+		familiar(s.State, states), familiar(s.GroupState, groupStates))
 	row("ring", "%s in %s, representative %s, %s ring %s", amount.Of(s.Daemons, "daemon"), amount.Of(s.Segments, "segment"), s.Leader, s.Protocol, s.Ring)
 	if text := primaryText(s.Primary, s.PrimaryReason); text != "" {
 		row("primary", "%s", text)
@@ -278,8 +279,9 @@ func writeClients(row rowFunc, s *api.Status) {
 	}
 	row("closed", "%s", counts(closedText(s.Clients.Closed)))
 	row("rules refused", "%s", counts(s.Clients.RefusedRequests))
-	row("queues", "%s for clients, slow clients %d (%s so far), %s dropped, all clients waited for slow clients for %v", amount.Of(s.Clients.QueuedBytes, "byte"),
-		s.Clients.SlowClients, amount.Of(s.Clients.SlowTimes, "time"), amount.Of(s.Clients.Dropped, "message"), s.Clients.BlockedTime)
+	row("queues", "%s for clients, slow clients %d (%s so far), %s dropped, all clients waited for slow clients for %v",
+		amount.Of(s.Clients.QueuedBytes, "byte"), s.Clients.SlowClients, amount.Of(s.Clients.SlowTimes, "time"),
+		amount.Of(s.Clients.Dropped, "message"), s.Clients.BlockedTime)
 	row("calls", "%d to read from clients, %d to write to clients; event loop wake-ups %d", s.Clients.ReadCalls, s.Clients.WriteCalls, s.Host.Wakeups)
 	row("waiting", "%s of %s for the token; clients that do not read: %d", amount.Of(s.Clients.WaitingBytes, "byte"), amount.Of(s.Clients.WaitingClients, "client"), s.Clients.BlockedClients)
 	writeSlow(row, s.Slow)

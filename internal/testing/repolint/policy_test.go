@@ -84,7 +84,7 @@ var policy = []struct{ name, dir, may string }{
 	{"scrape", "internal/admin/scrape", ""},
 	{"jitter", "internal/shared/jitter", ""},
 	{"profiler", "internal/admin/profiler", "jitter"},
-	{"api", "internal/admin/api", "history disklog ping"},
+	{"api", "internal/admin/api", "history disklog ping data path termsafe"},
 	{"admin", "internal/admin", "errno api scrape profiler web ping simui secret textfile longname datajson budget"},
 	{"password", "internal/server/password", ""},
 	{"seal", "internal/server/seal", ""},

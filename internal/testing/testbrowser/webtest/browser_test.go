@@ -8,6 +8,7 @@ import (
 	"bufio"
 	"cmp"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -142,11 +143,8 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// TestDev: the page of "evensong dev" continues with another daemon when its own one dies, and shows each step. The
-// printed address opens the page without a question for the token, also after that death.
-func TestDev(t *testing.T) {
-	t.Parallel()
-	b := testbrowser.Start(t)
+// startDev starts "evensong dev". It returns the address of its page, and the input for its steps.
+func startDev(t *testing.T) (process *testcluster.Process, address string, steps io.Writer) {
 	dev := newCluster(t).Command("dev", "--port", strconv.Itoa(testport.Reserve(t)))
 	in, err := dev.StdinPipe()
 	if err != nil {
@@ -156,9 +154,8 @@ func TestDev(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	testcluster.Launch(t, dev)
+	process = testcluster.Launch(t, dev)
 	lines := bufio.NewScanner(out)
-	address := ""
 	for address == "" && lines.Scan() {
 		address = regexp.MustCompile(`http://127\S*#token=\S+`).FindString(lines.Text())
 	}
@@ -166,6 +163,15 @@ func TestDev(t *testing.T) {
 		for lines.Scan() { // or dev would wait
 		}
 	}()
+	return process, address, in
+}
+
+// TestDev: the page of "evensong dev" continues with another daemon when its own one dies, and shows each step. The
+// printed address opens the page without a question for the token, also after that death.
+func TestDev(t *testing.T) {
+	t.Parallel()
+	b := testbrowser.Start(t)
+	_, address, in := startDev(t)
 	p := b.Open(address)
 	p.Show(testbrowser.View{Still: true}) // drawing takes time from the daemons
 	p.See("All 3 daemons are connected.", "As daemon a sees it", "demo", "Keys of lines")

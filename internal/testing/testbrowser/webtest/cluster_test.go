@@ -19,8 +19,9 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// These tokens have fewer rights than that of a cluster, which has all.
+// The first token has all rights, and the others have fewer.
 const (
+	adminToken    = "secret-of-a-test-with-all-rights"
 	operatorToken = "secret-of-an-operator"
 	shopToken     = "secret-of-the-shop"
 )
@@ -46,8 +47,18 @@ type daemon struct {
 // newCluster starts the daemons.
 func newCluster(t *testing.T, names ...string) *cluster {
 	t.Helper()
-	c := &cluster{testcluster.New(t, testcluster.MustProgram(t), names...), t, "secret-of-a-test", map[string]*daemon{}}
-	conf := fmt.Sprintf("DangerousMonitor = true\nTokenTimeout = %d\n", tokenTimeout.Milliseconds())
+	c := prepare(t, "", names...)
+	for _, name := range names {
+		c.start(name)
+	}
+	return c
+}
+
+// prepare writes the files of the daemons, with further settings.
+func prepare(t *testing.T, settings string, names ...string) *cluster {
+	t.Helper()
+	c := &cluster{testcluster.New(t, testcluster.MustProgram(t), names...), t, adminToken, map[string]*daemon{}}
+	conf := fmt.Sprintf("DangerousMonitor = true\nTokenTimeout = %d\n%s\n", tokenTimeout.Milliseconds(), settings)
 	for _, d := range c.Daemons {
 		conf += fmt.Sprintf("Spread_Segment unicast:%d { %s 127.0.0.1 }\n", d.Port, d.Name)
 		clients := testport.Addr(t).String()
@@ -62,9 +73,6 @@ func newCluster(t *testing.T, names ...string) *cluster {
 		if err != nil {
 			t.Fatal(err)
 		}
-	}
-	for _, name := range names {
-		c.start(name)
 	}
 	return c
 }

@@ -152,7 +152,7 @@ func TestData(t *testing.T) {
 
 	// Daemon a is alone. It shows its copy, and offers no recovery for what an operator has done on purpose.
 	c.run("monitor", "partition", "a/b,c", "--lease", "2m")
-	p.See("The data and the locks may be old.")
+	p.See("This may be old: the daemon shows its own copy")
 	look(t, p, "only-data")
 	p.Go(page + c.token)
 	p.See("may be old", "k0000014", "backup", "b: not connected", "this side of the partition has too few voters")

@@ -36,7 +36,9 @@ type scene struct {
 	missing   int // the last daemons
 	starved   int // the first daemons
 	partition bool
-	clients   int // of each daemon
+	tooOld    bool              // the missing daemons run a release that is refused
+	edit      func(*api.Status) // may be nil
+	clients   int               // of each daemon
 	groups    int
 	long      bool // names are as long as they can be
 	sees      []string
@@ -54,7 +56,7 @@ var scenes = []scene{
 	{name: "long", daemons: 4, missing: 1, clients: 4, groups: 9, long: true, sees: []string{"customer0#frankfurt-rack17-d0", "Missing: frankfurt-rack17-d3."}},
 	{name: "hundred", daemons: 100, missing: 2, clients: 1, groups: 1, sees: []string{"98 of 100 daemons connected. Missing: node-98, node-99."}},
 	{name: "overload", daemons: 128, missing: 1, starved: 3, clients: 1, groups: 1,
-		sees: []string{"Too little CPU time: node-00, node-01, node-02.", "It asks the others every 1 min"}},
+		sees: []string{"node-00, node-01, node-02: too little CPU time", "It asks the others every 1 min"}},
 }
 
 func (s *scene) daemon(i int) string {
@@ -124,6 +126,15 @@ func (s *scene) status(i int) api.Status {
 	for k := range s.daemons - s.missing {
 		st.Members = append(st.Members, api.Member{Name: s.daemon(k)})
 	}
+	for k := s.daemons - s.missing; k < s.daemons; k++ {
+		st.Missing = append(st.Missing, api.Member{Name: s.daemon(k)})
+		if s.tooOld {
+			st.TooOld = append(st.TooOld, api.TooOld{Name: s.daemon(k), Address: "192.0.2.3:4803"})
+		}
+	}
+	if s.edit != nil {
+		s.edit(&st)
+	}
 	if i == 0 && s.clients > 0 {
 		st.Slow.Sessions = s.sessions(0)[:min(s.clients, 2)]
 	}
@@ -177,23 +188,17 @@ func (s *scene) history(i int) history.Page {
 }
 
 // all is the answer of all daemons.
-func (s *scene) all(answer func(i int) any) any {
-	type one struct {
-		Name   string     `json:"name"`
-		Answer any        `json:"answer,omitempty"`
-		Error  *api.Error `json:"error,omitempty"`
-	}
-	var list []one
+func (s *scene) all(answer func(i int) any) (list []admin.Answer) {
 	for i := range s.daemons {
-		x := one{Name: s.daemon(i)}
+		x := admin.Answer{Name: s.daemon(i)}
 		if i < s.daemons-s.missing {
-			x.Answer = answer(i)
+			x.Answer, _ = json.Marshal(answer(i)) // the answers are plain structures
 		} else {
 			x.Error = &api.Error{Code: api.CodeUnavailable, Text: "daemon " + x.Name + " is not connected: member stopped responding, 18s ago"}
 		}
 		list = append(list, x)
 	}
-	return map[string]any{"daemons": list}
+	return list
 }
 
 // serve starts a server that answers for the cluster.
@@ -215,16 +220,24 @@ func (s *scene) handler(t *testing.T) http.Handler {
 			if err != nil {
 				t.Error(err)
 			}
+			w.Header().Set("Content-Type", "application/json")
 			_, _ = w.Write(body) // the browser may have gone
 		})
 	}
 	answer("/v1/status", func(*http.Request) any { return s.status(0) })
-	answer("/v1/all/status", func(*http.Request) any {
+	status := func(i int) any { return s.status(i) }
+	answer("/v1/findings", func(*http.Request) any {
+		own, _ := json.Marshal(s.status(0)) // a plain structure
+		return admin.JudgeAnswers(time.Now(), s.daemon(0), []admin.Answer{{Name: s.daemon(0), Answer: own}})
+	})
+	answer("/v1/all/findings", func(*http.Request) any {
 		s.asked.Add(1)
-		return s.all(func(i int) any { return s.status(i) })
+		return admin.JudgeAnswers(time.Now(), s.daemon(0), s.all(status))
 	})
 	answer("/v1/all/sessions", func(*http.Request) any {
-		return s.all(func(i int) any { return api.SessionPage{Total: s.clients, Sessions: s.sessions(i)} })
+		return admin.Answers{Daemons: s.all(func(i int) any {
+			return api.SessionPage{Total: s.clients, Sessions: s.sessions(i)}
+		})}
 	})
 	answer("/v1/spaces", func(*http.Request) any { return admin.SpacePage{Entries: []admin.Space{}} })
 	answer("/v1/groups", func(r *http.Request) any {
@@ -232,6 +245,9 @@ func (s *scene) handler(t *testing.T) http.Handler {
 		p := api.GroupPage{Total: s.groups, Groups: []api.GroupSummary{}}
 		for i := range min(s.groups, limit) {
 			p.Groups = append(p.Groups, api.GroupSummary{Name: s.group(i), Members: 1 + i})
+		}
+		if limit < s.groups {
+			p.Next = s.group(limit - 1)
 		}
 		return p
 	})
