@@ -8,6 +8,7 @@ let few = 6; // findings to list; failures come first, and are always listed
 let last = []; // the last arguments of show
 
 export const fails = (f) => f.level !== "warning";
+export const keyOf = (f) => `${f.kind} ${f.text} ${f.next}`;
 export const title = (f) => sentence(f.summary);
 
 // of returns the first finding about a daemon. Most warnings that a daemon reports are about others.
@@ -19,7 +20,7 @@ export function show(found, size) {
   last = [found, size];
   const shown = found.filter((f, i) => i < few || fails(f));
   $("more-findings").hidden = shown.length === found.length;
-  fill($("findings"), shown, (f) => `${f.kind} ${f.text} ${f.next}`, (f) => {
+  fill($("findings"), shown, keyOf, (f) => {
     const e = make("li", `notice ${f.level}`);
     e.dataset.kind = f.kind;
     make("strong", "name", e);

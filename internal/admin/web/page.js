@@ -6,7 +6,7 @@ import { Failed, Forgotten, get, now, setToken, token } from "./api.js";
 import { $, moment, say } from "./dom.js";
 import * as daemons from "./daemons.js";
 import * as data from "./data.js";
-import { fails } from "./findings.js";
+import { fails, keyOf } from "./findings.js";
 import * as history from "./history.js";
 import * as lists from "./lists.js";
 import * as locks from "./locks.js";
@@ -63,12 +63,16 @@ async function askStatus() {
   else if (news().length) turn(others[0]);
 }
 
-// findings returns those of all daemons. If their answers are older than the report of this one, it comes first.
+// findings returns those of all daemons. If their answers are old, the report of this one replaces its part.
 function findings(report, own) {
   if (asked.ring !== own.ring) return report.findings;
   if (asked.time + status.every / 2 > Date.parse(report.time)) return asked.findings;
-  const others = asked.findings.filter((f) => !f.daemons.includes(own.name));
-  return [...report.findings, ...others].sort((a, b) => fails(b) - fails(a));
+  const merged = new Map(report.findings.map((f) => [keyOf(f), f]));
+  for (const f of asked.findings) {
+    const fresh = merged.get(keyOf(f)), daemons = f.daemons.filter((name) => name !== own.name);
+    if (daemons.length) merged.set(keyOf(f), fresh ? { ...fresh, daemons: [own.name, ...daemons] } : { ...f, daemons });
+  }
+  return [...merged.values()].sort((a, b) => fails(b) - fails(a));
 }
 
 // askAll returns the status of all daemons. In a large cluster, it asks them seldom, and sooner after a membership
@@ -122,7 +126,7 @@ async function askClients() {
 
 async function askGroups() {
   const page = await ask(`/v1/groups?${new URLSearchParams({ limit: groups, prefix: $("groups-prefix").value })}`);
-  lists.groups(page, (name) => ask("/v1/groups/" + encodeURIComponent(name)));
+  lists.groups(page, (name) => ask("/v1/groups/?name=" + encodeURIComponent(name)));
 }
 
 // turn sends a part's request, and repeats it after a pause. A hidden page sends none.
@@ -174,7 +178,8 @@ function whyOld(p) {
 // age marks all parts that are not current.
 function age() {
   $("ask").hidden = Boolean(token());
-  $("shown").hidden = $("forget").hidden = !token() || !(status.at || status.failure || !operates);
+  $("shown").hidden = $("forget").hidden = $("simulator").hidden =
+    !token() || !(status.at || status.failure || !operates);
   $("shown").classList.toggle("only-data", !operates);
   const mark = (e, why) => {
     e.classList.toggle("old", Boolean(why));

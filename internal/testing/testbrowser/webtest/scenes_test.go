@@ -251,7 +251,7 @@ func (s *scene) handler(t *testing.T) http.Handler {
 		}
 		return p
 	})
-	answer("/v1/groups/{name}", func(*http.Request) any { return api.Group{Size: 1, Names: []string{s.client(0, 0)}} })
+	answer("/v1/groups/{$}", func(*http.Request) any { return api.Group{Size: 1, Names: []string{s.client(0, 0)}} })
 	answer("/v1/daemons/{name}/events", func(r *http.Request) any {
 		if after := r.URL.Query().Get("after"); after != "" {
 			next, _ := strconv.ParseUint(after, 10, 64)
