@@ -39,7 +39,6 @@ type host struct {
 	me      evs.ProcID
 	life    int           // counts starts
 	born    time.Duration // start of this life
-	died    time.Duration // end of the last
 	mumbles time.Duration // until then all its packets are late
 	paused  bool
 	held    bool          // a check has paused it, so the end of an earlier pause does not resume it
@@ -304,7 +303,7 @@ func (h *host) crash() {
 func (h *host) end(reset bool) {
 	h.countSlow()
 	h.leaveRoom()
-	h.node, h.died, h.leaves = nil, h.w.now, false
+	h.node, h.leaves = nil, false
 	for _, d := range h.waiting {
 		h.w.net.release(d)
 	}

@@ -27,7 +27,7 @@ func TestPlanted(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err = RunScript(string(text), nil); err != nil {
+		if err = RunScript(string(text), nil); err != nil {
 			t.Errorf("SCRIPT: %v", err)
 		}
 		return

@@ -33,7 +33,6 @@ type nativeState struct {
 	request  uint32
 	pending  map[uint32]nativeAsked
 	receipts map[uint32]bool // requests of messages without a receipt so far
-	closed   string          // why the daemon has closed the connection
 }
 
 type nativeAsked struct {
@@ -177,7 +176,6 @@ func (c *client) frameNative(t frame.NativeType, body []byte) frame.NativeFault 
 		return fault
 	case frame.NativeClose:
 		x, fault := frame.ParseNativeClose(body)
-		c.native.closed = x.Reason
 		if fault == frame.NativeFine && c.state != clientOpen {
 			c.refused(x.Code)
 		}

@@ -5,7 +5,6 @@ package sim
 import (
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,8 +16,8 @@ import (
 
 // script is a schedule written by hand. One command per line; # begins a comment.
 //
-//	daemons a b c [key=value ...]   names in ring order; keys: timeout delay loss dup packet window personal
-//	                                accelerated disk seed group
+//	daemons a b c [key=value ...]   names in ring order; keys: timeout delay loss packet window personal
+//	                                ahead seed group
 //	groups g h                      names of groups (default: g)
 //	clients x@a y@b                 a client of each daemon; it connects when the daemon runs
 //	start a b | start all           start daemons
@@ -26,17 +25,17 @@ import (
 //	older a b · newer a b           from their next start on the others refuse their level, or accept it
 //	edit a b key=value ...          their files change and they read them: timeout window personal accelerated;
 //	                                list=a,b or list=any for the daemons' names; rank=N, from 0, for the next start
-//	disk a fails|works|lost|slow D  lost: the stored ring sequence is gone
+//	disk a fails|works|slow D
 //	twin a                          a second daemon with the name of a starts; from then on it is a'
 //	lie a                           a stranger sends a lists of addresses outside of the cluster
 //	partition a b | c               cut all links between the parts
 //	cut a>b b>c · mend a>b · heal   single directions; everything
 //	unheard a>b · heard a>b         packets of a to the group address do not reach b (needs group=true)
-//	weather loss=0.1 dup=0.1 reorder=0.1 corrupt=0.1
+//	weather loss=0.1 dup=0.1
 //	drop KIND FROM TO N             loses N packets of a kind: data token join probe commit hurry reach; * is any
 //	replay KIND FROM TO N D         the next N packets arrive a second time, D later
 //	on KIND FROM [in STATE] [skip N] do COMMAND   when such a packet was sent; "sender" is its daemon
-//	join x g · part x g · close x · kill x · abort x · connect x
+//	join x g
 //	send x g SERVICE [N [BYTES]]    N messages to a group
 //	advance D
 //	until conf a b c [within D]     all of them have exactly this configuration
@@ -44,8 +43,7 @@ import (
 //	expect conf a = a b · expect received x N · expect installs a N · expect views x N · expect view x g = x@a y@b
 //	expect cause a b = TEXT         the whole reason why each of them changed to its configuration
 //	expect reach a = all|lacks|asked     a's knowledge of the group address
-//	expect violation RULE           at the end; otherwise there must be none
-//	settle | nosettle               at the end all faults end and the cluster must settle, unless nosettle
+//	nosettle                        otherwise all faults end after the last line, and the cluster must settle
 type script struct {
 	w        *World
 	log      io.Writer
@@ -54,12 +52,11 @@ type script struct {
 	filters  []*filter
 	shown    int
 	nosettle bool
-	expected []string
 }
 
 // RunScript runs a script and checks the run. The error names the line that is wrong or was not fulfilled. Events are
 // written to log, which may be nil.
-func RunScript(text string, log io.Writer) (*Result, error) {
+func RunScript(text string, log io.Writer) error {
 	s := &script{w: newWorld(1), log: log, names: map[string]*host{}, clients: map[string]*client{}}
 	s.w.groups = []string{"g"}
 	if log == nil {
@@ -74,7 +71,7 @@ func RunScript(text string, log io.Writer) (*Result, error) {
 		err := s.guard(strings.Fields(line))
 		s.show()
 		if err != nil {
-			return s.result(), fmt.Errorf("line %d: %s: %w", i+1, strings.TrimSpace(line), err)
+			return fmt.Errorf("line %d: %s: %w", i+1, strings.TrimSpace(line), err)
 		}
 		if s.w.failure != nil {
 			break
@@ -86,33 +83,22 @@ func RunScript(text string, log io.Writer) (*Result, error) {
 		s.w.guard(s.w.settle)
 		s.show()
 	}
-	r := s.result()
-	for _, want := range s.expected {
-		if !slices.ContainsFunc(r.Violations, func(v check.Violation) bool { return v.Rule == want }) {
-			return r, fmt.Errorf("no violation of %s", want)
-		}
+	if all := s.violations(); len(all) > 0 {
+		return fmt.Errorf("violation: %v", all[0])
 	}
-	for _, v := range r.Violations {
-		if !slices.Contains(s.expected, v.Rule) {
-			return r, fmt.Errorf("violation: %v", v)
-		}
-	}
-	return r, nil
+	return nil
 }
 
-func (s *script) result() *Result {
-	r := s.w.judge()
-	if s.nosettle {
-		// The run did not end quietly, so pending properties are not violations.
-		h := check.History{Records: s.w.history, Volatile: map[string]bool{"*": true}}
-		rep := check.Check(&h)
-		r.Violations, r.Rules, r.Coverage = rep.Violations, rep.Rules, rep.Coverage
-		if s.w.failure != nil {
-			r.Violations = append(r.Violations, *s.w.failure)
-		}
+func (s *script) violations() []check.Violation {
+	if !s.nosettle {
+		return s.w.judge().Violations
 	}
-	r.Profile = "script"
-	return r
+	// The run did not end quietly, so pending properties are not violations.
+	all := check.Check(&check.History{Records: s.w.history, Volatile: map[string]bool{"*": true}}).Violations
+	if s.w.failure != nil {
+		all = append(all, *s.w.failure)
+	}
+	return all
 }
 
 // show logs the events since the last call.

@@ -66,7 +66,7 @@ func (s *script) do(f []string) error {
 		return s.filter(f)
 	case "on":
 		return s.trap(f[1:])
-	case "join", "part", "close", "kill", "abort", "connect", "send":
+	case "join", "send":
 		return s.clientCommand(f)
 	case "advance":
 		d, err := time.ParseDuration(wordAt(f, 1))
@@ -76,8 +76,6 @@ func (s *script) do(f []string) error {
 		return s.until(f[1:])
 	case "expect":
 		return s.expect(f[1:])
-	case "settle":
-		w.settle()
 	case "nosettle":
 		s.nosettle = true
 	default:
@@ -121,13 +119,11 @@ func (s *script) setDisk(f []string) error {
 		h.diskFails = true
 	case "works":
 		h.diskFails, h.diskDelay = false, 200*time.Microsecond
-	case "lost":
-		h.disk = 0
 	case "slow":
 		h.diskDelay, err = time.ParseDuration(wordAt(f, 3))
 		return err
 	default:
-		return fmt.Errorf("a disk fails, works, is lost or slow")
+		return fmt.Errorf("a disk fails, works or is slow")
 	}
 	return nil
 }
@@ -191,10 +187,6 @@ func (s *script) setWeather(f []string) error {
 			w.net.now.Loss = p
 		case "dup":
 			w.net.now.Dup = p
-		case "reorder":
-			w.net.now.Reorder = p
-		case "corrupt":
-			w.net.now.Corrupt = p
 		default:
 			return fmt.Errorf("no weather is called %q", key)
 		}
@@ -204,8 +196,9 @@ func (s *script) setWeather(f []string) error {
 
 func (s *script) daemons(f []string) error {
 	w := s.w
-	timeout, q, disk, accelerated, ahead, group := 250*time.Millisecond, Quality{Delay: 100 * time.Microsecond, Jitter: 10 * time.Microsecond}, true, true, 0, false
-	rc := ringDefaults(timeout)
+	rc := ringDefaults(250 * time.Millisecond)
+	q := Quality{Delay: 100 * time.Microsecond, Jitter: 10 * time.Microsecond}
+	ahead, group := 0, false
 	var names []string
 	for _, x := range f {
 		key, value, isKey := strings.Cut(x, "=")
@@ -216,6 +209,7 @@ func (s *script) daemons(f []string) error {
 		var err error
 		switch key {
 		case "timeout":
+			var timeout time.Duration
 			if timeout, err = time.ParseDuration(value); err == nil {
 				rc = ringDefaults(timeout)
 			}
@@ -223,8 +217,6 @@ func (s *script) daemons(f []string) error {
 			q.Delay, err = time.ParseDuration(value)
 		case "loss":
 			q.Loss, err = strconv.ParseFloat(value, 64)
-		case "dup":
-			q.Dup, err = strconv.ParseFloat(value, 64)
 		case "packet":
 			rc.PacketBytes, err = strconv.Atoi(value)
 		case "window":
@@ -232,10 +224,6 @@ func (s *script) daemons(f []string) error {
 		case "personal":
 			rc.PersonalWindow, err = strconv.Atoi(value)
 			rc.AcceleratedWindow = min(rc.AcceleratedWindow, rc.PersonalWindow)
-		case "accelerated":
-			accelerated, err = strconv.ParseBool(value)
-		case "disk":
-			disk, err = strconv.ParseBool(value)
 		case "group":
 			group, err = strconv.ParseBool(value)
 		case "ahead":
@@ -260,8 +248,8 @@ func (s *script) daemons(f []string) error {
 	}
 	w.net.dropIf = s.dropIf
 	for _, name := range names {
-		h := w.addHost(name, disk)
-		h.accelerated, h.storeAhead = accelerated, ahead
+		h := w.addHost(name, true)
+		h.accelerated, h.storeAhead = true, ahead
 		s.names[name] = h
 	}
 	return nil
@@ -419,66 +407,39 @@ func (s *script) trap(f []string) error {
 	return fmt.Errorf("no command")
 }
 
+// clientCommand runs the command: join CLIENT GROUP, or send CLIENT GROUP SERVICE [N [BYTES]].
 func (s *script) clientCommand(f []string) error {
-	if len(f) < 2 {
-		return fmt.Errorf("no client is named")
-	}
-	c, err := s.client(f[1])
+	c, err := s.client(wordAt(f, 1))
 	if err != nil {
 		return err
 	}
-	group := func() (int, error) {
-		if len(f) < 3 {
-			return 0, fmt.Errorf("no group is named")
-		}
-		if g := s.w.group(f[2]); g >= 0 {
-			return g, nil
-		}
-		return 0, fmt.Errorf("no group is called %q", f[2])
+	g := s.w.group(wordAt(f, 2))
+	if g < 0 {
+		return fmt.Errorf("no group is called %q", wordAt(f, 2))
 	}
-	switch f[0] {
-	case "join", "part":
-		g, err := group()
-		if err != nil {
-			return err
-		}
-		c.wanted[g] = f[0] == "join"
-		if c.wanted[g] {
-			c.join(g)
-		} else {
-			c.leave(g)
-		}
-	case "close":
-		c.hang(false)
-	case "abort":
-		c.hang(true)
-	case "kill":
-		c.kill()
-	case "connect":
-		c.dialLater(0)
-	case "send":
-		if _, err := group(); err != nil {
-			return err
-		}
-		if len(f) < 4 {
-			return fmt.Errorf("want send CLIENT GROUP SERVICE [N [BYTES]]")
-		}
-		service, err := byName(f[3], "service", evs.Unreliable, evs.Safe)
-		if err != nil {
-			return err
-		}
-		n, err := s.number(f, 4, 1)
-		if err != nil {
-			return err
-		}
-		size, err := s.number(f, 5, 100)
-		if err != nil {
-			return err
-		}
-		for range n {
-			if c.multicast([]string{f[2]}, service, size, false) == 0 {
-				return fmt.Errorf("%s is not connected", f[1])
-			}
+	if f[0] == "join" {
+		c.wanted[g] = true
+		c.join(g)
+		return nil
+	}
+	if len(f) < 4 {
+		return fmt.Errorf("want send CLIENT GROUP SERVICE [N [BYTES]]")
+	}
+	service, err := byName(f[3], "service", evs.Unreliable, evs.Safe)
+	if err != nil {
+		return err
+	}
+	n, err := s.number(f, 4, 1)
+	if err != nil {
+		return err
+	}
+	size, err := s.number(f, 5, 100)
+	if err != nil {
+		return err
+	}
+	for range n {
+		if c.multicast([]string{f[2]}, service, size, false) == 0 {
+			return fmt.Errorf("%s is not connected", f[1])
 		}
 	}
 	return nil

@@ -65,12 +65,8 @@ func (s *script) expect(f []string) error {
 		return s.expectCount(f)
 	case "view":
 		return s.expectView(f)
-	case "violation":
-		s.expected = append(s.expected, f[1:]...)
-	default:
-		return fmt.Errorf("nothing is known of %q", f[0])
 	}
-	return nil
+	return fmt.Errorf("nothing is known of %q", f[0])
 }
 
 // expectConf checks that daemons share a configuration with the given members.

@@ -28,7 +28,7 @@ func TestScripts(t *testing.T) {
 				t.Fatal(err)
 			}
 			var log strings.Builder
-			r, err := RunScript(string(text), &log)
+			err = RunScript(string(text), &log)
 			if err != nil {
 				t.Errorf("%s: %v", file, err)
 				name := filepath.Join(t.ArtifactDir(), "events.txt")
@@ -39,7 +39,6 @@ func TestScripts(t *testing.T) {
 			if testing.Verbose() {
 				t.Log(log.String())
 			}
-			_ = r
 		})
 	}
 }
@@ -57,9 +56,8 @@ func TestScriptErrors(t *testing.T) {
 		{head + "on token a in bed do crash a\n", `no state is called "bed"`},
 		{head + "expect conf a = a\n", "a has [a b]"},
 		{head + "until received x 1 within 10ms\n", "not within 10ms: x has 0"},
-		{head + "expect violation EVS-15\n", "no violation of EVS-15"},
 	} {
-		if _, err := RunScript(x.text, nil); err == nil || !strings.Contains(err.Error(), x.want) {
+		if err := RunScript(x.text, nil); err == nil || !strings.Contains(err.Error(), x.want) {
 			t.Errorf("script %q: got error %v, want one with %q", x.text, err, x.want)
 		}
 	}
