@@ -53,12 +53,8 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 		ctx, cancel = context.WithTimeout(ctx, o.For)
 		defer cancel()
 	}
-	if o.Pause == 0 {
-		o.Pause = 2 * time.Second
-	}
-	if o.Restart == 0 {
-		o.Restart = 10 * time.Second
-	}
+	o.Pause = cmp.Or(o.Pause, 2*time.Second)
+	o.Restart = cmp.Or(o.Restart, 10*time.Second)
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	p := &printer{w: out, color: o.Color, screen: o.Screen, stop: stop}

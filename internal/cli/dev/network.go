@@ -38,7 +38,7 @@ var errCut = errors.New("the network is cut")
 // dial connects programs on the host of daemon i. A cut of the daemon's network also applies to them.
 func (c *cluster) dial(i int) client.DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		k := slices.IndexFunc(c.addresses(), func(a string) bool { return a == address })
+		k := slices.Index(c.addresses(), address)
 		if k < 0 {
 			return nil, fmt.Errorf("%s is not a daemon of this demo", address)
 		}

@@ -73,18 +73,6 @@ func Schedule(ended func(due time.Time) bool, first time.Time, perSecond float64
 // Offset is the time from the first message of a schedule to message k. Its limit keeps sums from overflowing.
 func Offset(k, perSecond float64) time.Duration { return time.Duration(min(k*1e9/perSecond, 9e17)) }
 
-// Until ends a schedule when stop is closed.
-func Until(stop <-chan struct{}) func(time.Time) bool {
-	return func(time.Time) bool {
-		select {
-		case <-stop:
-			return true
-		default:
-			return false
-		}
-	}
-}
-
 // HeaderBytes is the size of a Header in a message.
 const HeaderBytes = 24
 

@@ -40,7 +40,7 @@ func TestSchedule(t *testing.T) {
 	first := time.Now().Add(-10 * interval)
 	var dues []time.Time
 	end := errors.New("end")
-	err := Schedule(Until(nil), first, 1000, func(due time.Time) error {
+	err := Schedule(func(time.Time) bool { return false }, first, 1000, func(due time.Time) error {
 		if time.Now().Before(due) {
 			t.Errorf("called at %v, before it was due at %v", time.Now(), due)
 		}
@@ -52,9 +52,7 @@ func TestSchedule(t *testing.T) {
 	if err != end || !dues[14].Equal(first.Add(14*interval)) {
 		t.Errorf("%v, last due at %v, first %v", err, dues[len(dues)-1], first)
 	}
-	stop := make(chan struct{})
-	close(stop)
-	if err := Schedule(Until(stop), first, 1000, nil); err != nil {
+	if err := Schedule(func(time.Time) bool { return true }, first, 1000, nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -86,18 +86,6 @@ func (s *Sending) Run(ctx context.Context) (*Sent, error) {
 	start := time.Now()
 	buf := make([]byte, s.Bytes)
 	p := packet{run: rand.Uint64(), total: uint64(s.Count)}
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	<-timer.C
-	pause := func() error {
-		timer.Reset(s.Interval)
-		select {
-		case <-timer.C:
-			return nil
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
 	for n := 1; n <= s.Count; n++ {
 		p.number = uint64(n)
 		p.encode(buf)
@@ -110,7 +98,7 @@ func (s *Sending) Run(ctx context.Context) (*Sent, error) {
 			if s.Progress != nil {
 				s.Progress(n)
 			}
-			if err := pause(); err != nil {
+			if cli.Pause(ctx, s.Interval) != nil {
 				break
 			}
 		}
@@ -120,7 +108,7 @@ func (s *Sending) Run(ctx context.Context) (*Sent, error) {
 	p.encode(buf[:MinBytes])
 	for range goodbyes {
 		conn.Write(buf[:MinBytes])
-		if pause() != nil {
+		if cli.Pause(ctx, s.Interval) != nil {
 			break
 		}
 	}

@@ -35,10 +35,7 @@ func Converse(ctx context.Context, c Conversation, in io.Reader, out, errOut io.
 	if err != nil {
 		return cli.Explain(err, c.Options)
 	}
-	scr, restore, err := newScreen(in, out, errOut)
-	if err != nil {
-		return err
-	}
+	scr, restore := newScreen(in, out, errOut)
 	defer restore()
 	notify(conn, scr.print)
 	if err := converse(ctx, conn, c, scr); err != nil {
@@ -190,7 +187,7 @@ func (t *talk) tell(ev client.Event) string {
 		// after a refused join or leave, no further event ends the conversation
 		if ev.Request != client.RequestMulticast {
 			select {
-			case t.lost <- cli.Exit(cli.ExitRefused, errors.New(describe(ev, t.me, nil))):
+			case t.lost <- cli.Exit(cli.ExitRefused, errors.New(describe(ev, t.me))):
 			default:
 			}
 			return "" // the caller prints the error

@@ -13,42 +13,40 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// TestDialWatchingEarlierDaemon: if a daemon does not know the capability, the client tries again without it.
-func TestDialWatchingEarlierDaemon(t *testing.T) {
+// A command that prints events asks whether its daemon is primary.
+func TestWatchAsksForPrimary(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	hellos := make(chan string, 2)
+	hellos := make(chan string, 1)
 	go func() {
 		defer close(hellos)
-		for _, reason := range []string{"capability", "quota"} {
-			c, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			_ = c.SetDeadline(testwait.Deadline())
-			head := make([]byte, 8)
-			if _, err := io.ReadFull(c, head); err != nil {
-				return
-			}
-			body := make([]byte, binary.LittleEndian.Uint32(head[4:]))
-			if _, err := io.ReadFull(c, body); err != nil {
-				return
-			}
-			hellos <- string(body)
-			said := "\xf9\x00" + string(rune(len(reason))) + reason + "no" // CLOSE, evensong-protocol 2.5
-			_, _ = c.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(said))), "\x42\x00\x00\x00"+said...))
-			c.Close()
+		const reason = "quota"
+		c, err := ln.Accept()
+		if err != nil {
+			return
 		}
+		_ = c.SetDeadline(testwait.Deadline())
+		head := make([]byte, 8)
+		if _, err := io.ReadFull(c, head); err != nil {
+			return
+		}
+		body := make([]byte, binary.LittleEndian.Uint32(head[4:]))
+		if _, err := io.ReadFull(c, body); err != nil {
+			return
+		}
+		hellos <- string(body)
+		said := "\xf9\x00" + string(rune(len(reason))) + reason + "no" // CLOSE, evensong-protocol 2.5
+		_, _ = c.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(said))), "\x42\x00\x00\x00"+said...))
+		c.Close()
 	}()
-	_, err = dialWatching(t.Context(), &cli.Options{Address: "evensong://" + ln.Addr().String()})
+	_, err = watch(t.Context(), &cli.Options{Address: "evensong://" + ln.Addr().String()})
 	if err == nil || !strings.Contains(err.Error(), "no") {
 		t.Errorf("error %v", err)
 	}
-	first, second := <-hellos, <-hellos
-	if !strings.Contains(first, "\x07primary") || strings.Contains(second, "primary") || !strings.Contains(second, "\x07receipt") {
-		t.Errorf("hellos %q, %q", first, second)
+	if hello := <-hellos; !strings.Contains(hello, "\x07primary") || !strings.Contains(hello, "\x07receipt") {
+		t.Errorf("hello %q", hello)
 	}
 }

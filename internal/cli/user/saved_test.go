@@ -12,7 +12,7 @@ import (
 
 func TestSavedScripts(t *testing.T) {
 	for name, form := range testtext.Forms("j Köln\nq\n") {
-		scr, _, _ := newCommandScreen(strings.NewReader(form), io.Discard, io.Discard)
+		scr, _ := newCommandScreen(strings.NewReader(form), io.Discard, io.Discard)
 		for _, want := range []string{"j Köln", "q"} {
 			got, err := scr.readLine()
 			if got != want || err != nil {

@@ -28,16 +28,16 @@ type screen interface {
 
 // newScreen edits lines if in and out are a terminal, and otherwise reads and writes plain lines. restore resets the
 // terminal. Without a terminal, errors go to errOut.
-func newScreen(in io.Reader, out, errOut io.Writer) (s screen, restore func(), err error) {
+func newScreen(in io.Reader, out, errOut io.Writer) (s screen, restore func()) {
 	inFile, inOK := in.(*os.File)
 	outFile, outOK := out.(*os.File)
 	if !inOK || !outOK || !term.IsTerminal(int(inFile.Fd())) || !term.IsTerminal(int(outFile.Fd())) {
-		return newPlainScreen(in, out, errOut), func() {}, nil
+		return newPlainScreen(in, out, errOut), func() {}
 	}
 	state, err := term.MakeRaw(int(inFile.Fd()))
 	if err != nil {
 		// Some consoles do not support editing.
-		return newPlainScreen(in, out, errOut), func() {}, nil
+		return newPlainScreen(in, out, errOut), func() {}
 	}
 	ts := newTerminalScreen(struct {
 		io.Reader
@@ -47,7 +47,7 @@ func newScreen(in io.Reader, out, errOut io.Writer) (s screen, restore func(), e
 	return ts, func() {
 		io.WriteString(outFile, "\r\x1b[K") // no prompt remains before the shell's
 		term.Restore(int(inFile.Fd()), state)
-	}, nil
+	}
 }
 
 // plainScreen is for pipes and files: no prompts, no editing.
@@ -68,13 +68,13 @@ func newPlainScreen(in io.Reader, out, errOut io.Writer) *plainScreen {
 }
 
 // newCommandScreen is newScreen for commands. A script of commands may be in UTF-16, or have a byte order mark.
-func newCommandScreen(in io.Reader, out, errOut io.Writer) (scr screen, restore func(), err error) {
-	scr, restore, err = newScreen(in, out, errOut)
+func newCommandScreen(in io.Reader, out, errOut io.Writer) (scr screen, restore func()) {
+	scr, restore = newScreen(in, out, errOut)
 	plain, isPlain := scr.(*plainScreen)
 	if isPlain {
 		plain.in.Reset(textfile.NewReader(in))
 	}
-	return scr, restore, err
+	return scr, restore
 }
 
 // encodingWarner warns once if a message is not UTF-8, or has a byte order mark. Messages keep all their bytes.

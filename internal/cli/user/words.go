@@ -42,11 +42,11 @@ func (n *narrator) tell(ev client.Event) string {
 			text += origin(v, n.me)
 		}
 	case *client.Transition:
-		if text = describe(ev, n.me, nil); n.brief {
+		if text = describe(ev, n.me); n.brief {
 			text = termsafe.Name(v.Group) + ": members are unreachable; the next view follows"
 		}
 	default:
-		text = describe(ev, n.me, nil)
+		text = describe(ev, n.me)
 	}
 	n.remember(ev)
 	return text
@@ -70,14 +70,13 @@ func (n *narrator) remember(ev client.Event) {
 	}
 }
 
-// describe returns the text for an event. me is the session's private group, and before the group's previous view or
-// nil.
-func describe(ev client.Event, me string, before *client.View) string {
+// describe returns the text for an event, without regard to earlier ones. me is the session's private group.
+func describe(ev client.Event, me string) string {
 	switch ev := ev.(type) {
 	case *client.Message:
 		return describeMessage(ev)
 	case *client.View:
-		return summary(ev, me, before) + origin(ev, me)
+		return summary(ev, me, nil) + origin(ev, me)
 	case *client.Transition:
 		return fmt.Sprintf("%s: members are unreachable; until the next view, Safe counts only for the reachable members (id %v)",
 			termsafe.Name(ev.Group), ev.ID)
