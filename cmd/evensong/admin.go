@@ -58,15 +58,11 @@ func (f *adminFlags) bindAll(cmd *cobra.Command, what string) {
 	cmd.Flags().BoolVar(&f.reach.All, "all", false, what)
 }
 
-// ready adds the environment to the flags and checks them.
-func (f *adminFlags) ready(cmd *cobra.Command) error {
+// ready adds the environment to the flags.
+func (f *adminFlags) ready(cmd *cobra.Command) {
 	adminFromEnv(&f.reach, cmd.Flags().Changed("admin"), cmd.Flags().Changed("admin-token-file"))
-	if err := checkOutput(cmp.Or(f.output, "table")); err != nil {
-		return err
-	}
 	format, _ := cmd.Flags().GetString("output") // some commands have this flag outside f, or not at all
 	f.reach.LongNames = format != "json" && isTerminal(cmd.OutOrStdout())
-	return nil
 }
 
 // adminRun is the logic of a command that uses the admin API.
@@ -75,9 +71,7 @@ type adminRun func(ctx context.Context, cmd *cobra.Command, args []string) error
 // run returns the RunE of a command, which calls do when the flags are ready.
 func (f *adminFlags) run(do adminRun) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
-		if err := f.ready(cmd); err != nil {
-			return err
-		}
+		f.ready(cmd)
 		return do(cmd.Context(), cmd, args)
 	}
 }
@@ -106,10 +100,7 @@ func completeDaemons(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.
 // live returns the names of groups, or of daemons, that a running daemon knows. It gives up soon, because a slow
 // completion does not help.
 func (f *adminFlags) live(cmd *cobra.Command, groups bool) []string {
-	f.output = ""
-	if err := f.ready(cmd); err != nil {
-		return nil
-	}
+	f.ready(cmd)
 	f.reach.Timeout = time.Second
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()

@@ -96,8 +96,8 @@ func (b *benchRun) bind(cmd *cobra.Command) {
 	f.StringVar(&b.html, "html", "", "write plots to this HTML `FILE`")
 	f.StringVar(&b.profile, "profile", "", "write CPU profiles of the sessions, and of the daemons of --ring, to the directory `DIR`")
 	completeNoFiles(cmd, "bytes", "senders", "receivers", "groups", "window", "time", "warm", "ring", "p99")
-	_ = cmd.RegisterFlagCompletionFunc("service", cobra.FixedCompletions(user.ServiceNames, cobra.ShellCompDirectiveNoFileComp))
-	_ = cmd.RegisterFlagCompletionFunc("rate", cobra.FixedCompletions([]string{"max", "50%"}, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(cmd, "service", user.ServiceNames...)
+	completeWords(cmd, "rate", "max", "50%")
 	_ = cmd.MarkFlagFilename("html", "html")
 	_ = cmd.MarkFlagDirname("profile")
 	zeroIsFine(cmd, "receivers", "warm", "p99")
@@ -112,9 +112,7 @@ func (b *benchRun) bind(cmd *cobra.Command) {
 // check completes the configuration from the flags.
 func (b *benchRun) check(cmd *cobra.Command) error {
 	c := &b.config
-	if err := b.reach.ready(cmd); err != nil {
-		return err
-	}
+	b.reach.ready(cmd)
 	c.Session.Timeout, c.Reach = b.reach.reach.Timeout, b.reach.reach
 	for _, name := range b.services {
 		service, err := user.ParseService(name)
@@ -323,9 +321,9 @@ members have finished.
 	f.BoolVar(&c.Flush, "flush", false, "use view synchrony: all members must agree (flush) before each new view")
 	f.BoolVar(&noPause, "no-pause", false, "do not pause for "+timing.DefaultPause.String()+" between changes")
 	f.BoolVar(&raw, "raw", false, "print the latency of each join and leave in ms, without statistics")
-	bindCheckedOutput(cmd, &output)
+	bindOutput(cmd, &output)
 	completeNoFiles(cmd, "server", "group", "size", "count", "measuring")
-	_ = cmd.RegisterFlagCompletionFunc("role", cobra.FixedCompletions([]string{"all", "load", "measure"}, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(cmd, "role", "all", "load", "measure")
 	session = bindSession(cmd, &c.Session, "")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		switch role {
@@ -408,7 +406,7 @@ func newLinkSendCommand() *cobra.Command {
 	f.DurationVarP(&s.Interval, "interval", "t", udptest.DefaultInterval, "pause for this `DURATION` between bursts")
 	f.IntVarP(&s.Count, "count", "n", udptest.DefaultCount, "send `N` packets")
 	f.IntVar(&s.Bytes, "size", udptest.DefaultBytes, "packet size in `BYTES`, "+strconv.Itoa(udptest.MinBytes)+" to "+strconv.Itoa(udptest.MaxBytes))
-	bindCheckedOutput(cmd, &output)
+	bindOutput(cmd, &output)
 	zeroIsFine(cmd, "interval")
 	useCustomBounds(cmd, "port", "size", "count")
 	completeNoFiles(cmd, "to", "from", "port", "burst", "interval", "count", "size")
@@ -474,7 +472,7 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 	f.BoolVarP(&display, "display", "d", false, "print each packet")
 	f.DurationVar(&r.Idle, "idle", 3*time.Second, "stop after this `DURATION` without a packet")
 	f.DurationVar(&timeout, "timeout", 0, "stop after this `DURATION` (default: no limit)")
-	bindCheckedOutput(cmd, &output)
+	bindOutput(cmd, &output)
 	useCustomBounds(cmd, "port")
 	completeNoFiles(cmd, "address", "interface", "port", "idle", "timeout")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {

@@ -62,3 +62,8 @@ func completeNoFiles(cmd *cobra.Command, flags ...string) {
 		_ = cmd.RegisterFlagCompletionFunc(name, cobra.NoFileCompletions) // fails only for a flag that does not exist
 	}
 }
+
+// completeWords lets shells offer only some words as the values of a flag.
+func completeWords(cmd *cobra.Command, flag string, words ...string) {
+	_ = cmd.RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(words, cobra.ShellCompDirectiveNoFileComp))
+}

@@ -67,9 +67,7 @@ Exit status: 0 usable, also with warnings, 2 wrong usage, 3 not usable.`,
 		Example: `  evensong config check spread.conf
   evensong config check -c /etc/spread.conf --resolve
   evensong config check spread.conf -o json | jq .problems`,
-		Args:          arguments(0, 1),
-		SilenceUsage:  true,
-		SilenceErrors: false,
+		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.report(cmd, args, config.TextOptions{}, true)
 		},
@@ -87,8 +85,7 @@ func newConfigShowCommand() *cobra.Command {
 		Example: `  evensong config show --origin spread.conf
   evensong config show -c spread.conf --token-timeout 300ms --origin
   EVENSONG_NAME=alpha evensong config show --all -o json`,
-		Args:         arguments(0, 1),
-		SilenceUsage: true,
+		Args: arguments(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.report(cmd, args, opts, false)
 		},
@@ -111,18 +108,23 @@ func (f *configFlags) take(args []string) error {
 	return nil
 }
 
-// preflight adds the warnings of a start on this machine to those of a configuration.
-func preflight(c *config.Config) {
+// ownIndex returns the index of this machine's daemon, or -1 if the configuration is for other machines.
+func ownIndex(c *config.Config) int {
 	self, err := config.Identify(c, c.Local.Name, config.ThisHost)
 	if err != nil {
-		self.Index = -1 // it is for other machines
+		return -1
 	}
+	return self.Index
+}
+
+// preflight adds the warnings of a start on this machine to those of a configuration.
+func preflight(c *config.Config) {
 	c.Warnings = slices.Clip(c.Warnings)
 	if p, ok := c.Unsealed(); ok {
 		c.Warnings = append(c.Warnings, p)
 	}
 	c.Warnings = append(c.Warnings, unusedOnTCP(c)...)
-	c.Warnings = append(c.Warnings, setup.Preflight(c, self.Index)...)
+	c.Warnings = append(c.Warnings, setup.Preflight(c, ownIndex(c))...)
 	c.Warnings = append(c.Warnings, c.MisspeltVariables(os.Environ())...)
 	c.Warnings = append(c.Warnings, config.EtcdVariables(os.Environ())...)
 }
@@ -150,9 +152,6 @@ func unusedOnTCP(c *config.Config) (out []config.Problem) {
 // invalid. check adds the tests for a start.
 func (f *configFlags) report(cmd *cobra.Command, args []string, opts config.TextOptions, check bool) error {
 	if err := f.take(args); err != nil {
-		return err
-	}
-	if err := checkOutput(f.output); err != nil {
 		return err
 	}
 	c, err := config.Read(f.path, f.values, os.LookupEnv, os.Hostname)
@@ -188,11 +187,7 @@ func (f *configFlags) report(cmd *cobra.Command, args []string, opts config.Text
 
 // fillDefaults gives report the values that a start on this machine would use for settings that c leaves open.
 func fillDefaults(report config.Report, c *config.Config) error {
-	self, err := config.Identify(c, c.Local.Name, config.ThisHost)
-	if err != nil {
-		self.Index = -1 // the configuration is for other machines
-	}
-	inForce, err := setup.InForce(c, self.Index)
+	inForce, err := setup.InForce(c, ownIndex(c))
 	if err != nil {
 		return err
 	}
@@ -211,9 +206,6 @@ func (f *configFlags) write(w io.Writer, r config.Report, opts config.TextOption
 const resolveTimeout = 10 * time.Second
 
 func resolveConfig(ctx context.Context, c config.Config) (config.Config, error) {
-	if ctx == nil {
-		ctx = context.Background()
-	}
 	ctx, cancel := context.WithTimeout(ctx, resolveTimeout)
 	defer cancel()
 	return config.Resolve(ctx, c, net.DefaultResolver)
@@ -230,9 +222,8 @@ For the second kind, the command shows which changes a reload applies and which 
 with access rules, addresses, passwords and keys if this user can read them.
 
 Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
-		Example:      `  ssh beta cat /etc/spread.conf | evensong config diff /etc/spread.conf -`,
-		Args:         arguments(2, 2),
-		SilenceUsage: true,
+		Example: `  ssh beta cat /etc/spread.conf | evensong config diff /etc/spread.conf -`,
+		Args:    arguments(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var read [2]config.Config
 			for i, path := range args {
@@ -262,7 +253,7 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 			return nil
 		},
 	}
-	bindCheckedOutput(cmd, &f.output)
+	bindOutput(cmd, &f.output)
 	cmd.Flags().BoolVar(&f.resolve, "resolve", false, "look up host names")
 	return cmd
 }
@@ -309,20 +300,16 @@ func (d *differences) write(w io.Writer, output string) error {
 		_, err := fmt.Fprintf(w, "%s and %s are equivalent\n", d.Here, d.There)
 		return err
 	}
-	var err error
+	var text strings.Builder
 	for _, part := range []struct {
 		title string
 		lines []string
 	}{{"must be the same on all daemons:", d.Differences}, {"a reload applies:", d.AtOnce}, {"a restart applies:", d.AtRestart}} {
-		if len(part.lines) > 0 && err == nil {
-			_, err = fmt.Fprintln(w, part.title)
-		}
-		for _, line := range part.lines {
-			if err == nil {
-				_, err = fmt.Fprintf(w, "  %s\n", line)
-			}
+		if len(part.lines) > 0 {
+			fmt.Fprintf(&text, "%s\n  %s\n", part.title, strings.Join(part.lines, "\n  "))
 		}
 	}
+	_, err := io.WriteString(w, text.String())
 	return err
 }
 

@@ -35,8 +35,7 @@ Exit status: 0 success, 2 wrong usage, 3 FILE already exists, or cannot be writt
 		Example: `  evensong config key /etc/evensong/cluster.key
   evensong config key - >> /etc/evensong/cluster.key
   evensong config key --show /etc/evensong/cluster.key`,
-		Args:         arguments(1, 1),
-		SilenceUsage: true,
+		Args: arguments(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if show {
 				keys, err := config.ReadKeys(args[0])

@@ -31,7 +31,6 @@ Exit status: 0 success, 2 wrong usage, or a user or password that clients cannot
 		Example:           `  evensong config password alice >> /etc/spread.access_pword`,
 		Args:              arguments(1, 1),
 		ValidArgsFunction: cobra.NoFileCompletions,
-		SilenceUsage:      true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			secret, err := readPassword(cmd.InOrStdin(), cmd.ErrOrStderr())
 			if err != nil {

@@ -87,7 +87,7 @@ func dataSpaces() *cobra.Command {
   evensong data spaces -o json | jq -r '.[].space'`,
 		Args: arguments(0, 0),
 	}
-	bindCheckedOutput(cmd, &output)
+	bindOutput(cmd, &output)
 	open := dataSource(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		ctx, stop := interruptible(cmd)
@@ -155,8 +155,7 @@ root.
 	revisions := []string{string(backup.LiftRevision), string(backup.KeepRevision), string(backup.RenumberKeys)}
 	cmd.Flags().StringVar((*string)(&o.Revisions), "revisions", revisions[0],
 		"`MODE` for the revisions of etcd's keys: lift, keep or renumber")
-	_ = cmd.RegisterFlagCompletionFunc("revisions",
-		cobra.FixedCompletions(revisions, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(cmd, "revisions", revisions...)
 	completeNoFiles(cmd, "space")
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

@@ -28,7 +28,7 @@ A "tail" is an incomplete record at the end of the log. The updates that can be 
 	}
 	cmd.Flags().StringVar(&dir, "dir", "", "the state `DIRECTORY` of the daemon, or a copy of its data in there")
 	_ = cmd.MarkFlagDirname("dir")
-	bindCheckedOutput(cmd, &output)
+	bindOutput(cmd, &output)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if dir == "" {
 			return usage(errors.New("name the state directory with --dir"))

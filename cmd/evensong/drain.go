@@ -41,6 +41,6 @@ Exit status: 0 daemon stopped, 1 failure, 2 wrong usage, 5 refused by the daemon
 	cmd.Flags().DurationVar(&o.Deadline, "deadline", api.DefaultDrain, "disconnect the remaining clients after this `DURATION`; 0s disconnects them immediately")
 	zeroIsFine(cmd, "deadline")
 	cmd.Flags().BoolVar(&o.NoWait, "no-wait", false, "start the drain without waiting for it to finish")
-	_ = cmd.RegisterFlagCompletionFunc("deadline", cobra.FixedCompletions([]string{"0s", (30 * time.Second).String(), "5m0s"}, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(cmd, "deadline", "0s", (30 * time.Second).String(), "5m0s")
 	return cmd
 }

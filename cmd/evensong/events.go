@@ -38,9 +38,6 @@ Exit status: 0 success, 1 a daemon did not answer, 2 wrong usage, 5 refused by a
 			if c.Limit < 1 || c.Limit > api.MaxPage {
 				return usage(fmt.Errorf("--limit %d: use a number from 1 to %d", c.Limit, api.MaxPage))
 			}
-			if c.Since < 0 {
-				return usage(fmt.Errorf("--since %v: use a positive duration such as 24h", c.Since))
-			}
 			c.Group = strings.Join(args, "")
 			if follow {
 				return explain.Follow(ctx, f.reach, c, f.output == "json", cmd.OutOrStdout(), cmd.ErrOrStderr())

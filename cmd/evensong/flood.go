@@ -90,9 +90,6 @@ func (r *floodRun) run(cmd *cobra.Command) (err error) {
 	if c.Service, err = r.service(); err != nil {
 		return err
 	}
-	if err := checkOutput(r.output); err != nil {
-		return err
-	}
 	switch {
 	case r.receiveOnly:
 		c.Direction = flood.ReceiveOnly
@@ -106,9 +103,7 @@ func (r *floodRun) run(cmd *cobra.Command) (err error) {
 	if err := c.Validate(); err != nil {
 		return usage(err)
 	}
-	if err := r.long.reach.ready(cmd); err != nil {
-		return err
-	}
+	r.long.reach.ready(cmd)
 	c.Session.Timeout = r.long.reach.reach.Timeout
 	if f.Changed("for") {
 		return r.long.run(cmd, *c, r.output)
@@ -246,26 +241,6 @@ func runFlood(cmd *cobra.Command, c flood.Config) (*flood.Report, error) {
 		return nil, errors.New("interrupted")
 	}
 	return r, err
-}
-
-// checkOutput checks the value of --output.
-func checkOutput(output string) error {
-	if output != "table" && output != "json" {
-		return usage(fmt.Errorf("-o %q: use table or json", output))
-	}
-	return nil
-}
-
-// bindOutput adds --output to a command. Call checkOutput when the command runs.
-func bindOutput(cmd *cobra.Command, output *string) {
-	cmd.Flags().StringVarP(output, "output", "o", "table", "output `FORMAT`: table or json")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"table", "json"}, cobra.ShellCompDirectiveNoFileComp))
-}
-
-// bindCheckedOutput adds --output to a command, which checks the value before it runs.
-func bindCheckedOutput(cmd *cobra.Command, output *string) {
-	bindOutput(cmd, output)
-	cmd.PreRunE = func(*cobra.Command, []string) error { return checkOutput(*output) }
 }
 
 // spflooderBytes is the maximum message size of Spread's program.

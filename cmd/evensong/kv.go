@@ -72,7 +72,7 @@ func kvCommand(use, short, more, example string, args cobra.PositionalArgs, run 
 		ValidArgsFunction: f.complete,
 	}
 	cmd.Flags().StringVar(&f.space, "space", datajson.DefaultSpace, "`NAME` of the space")
-	bindCheckedOutput(cmd, &f.output)
+	bindOutput(cmd, &f.output)
 	completeNoFiles(cmd, "space")
 	f.session = bindSession(cmd, &f.o, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

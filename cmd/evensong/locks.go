@@ -30,7 +30,7 @@ its map holds it. An import can write such entries.
 	}
 	cmd.Flags().StringVar(&space, "space", "", "`NAME` of the only space to list (default: all)")
 	completeNoFiles(cmd, "space")
-	bindCheckedOutput(cmd, &output)
+	bindOutput(cmd, &output)
 	open := dataSession(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if err := needSpace(cmd); err != nil {

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -200,10 +201,23 @@ func isTerminal(w any) bool {
 // colorful reports whether to write colors to w: it is a terminal, and NO_COLOR is not set.
 func colorful(w io.Writer) bool { return isTerminal(w) && os.Getenv("NO_COLOR") == "" }
 
+// bindOutput adds --output to a command, which checks the value before it runs.
+func bindOutput(cmd *cobra.Command, output *string) {
+	cmd.Flags().StringVarP(output, "output", "o", "table", "output `FORMAT`: table or json")
+	completeWords(cmd, "output", "table", "json")
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		*output = cmp.Or(*output, "table")
+		if *output != "table" && *output != "json" {
+			return usage(fmt.Errorf("-o %q: use table or json", *output))
+		}
+		return nil
+	}
+}
+
 // bindService adds --service to a command. Call parse when the command runs.
 func bindService(cmd *cobra.Command, initial string) (parse func() (client.Service, error)) {
 	name := cmd.Flags().String("service", initial, "delivery `SERVICE`: unreliable, reliable, fifo, causal, agreed or safe")
-	_ = cmd.RegisterFlagCompletionFunc("service", cobra.FixedCompletions(user.ServiceNames, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(cmd, "service", user.ServiceNames...)
 	return func() (client.Service, error) {
 		service, err := user.ParseService(*name)
 		if err != nil {

@@ -26,7 +26,7 @@ var errViolation = errors.New("a guarantee was violated")
 // newSimCommand is "evensong sim": clusters in virtual time, from seeds.
 func newSimCommand() *cobra.Command {
 	b := sim.Batch{Seed: 1, Schedules: 100, Workers: runtime.GOMAXPROCS(0)}
-	output, history := "table", ""
+	var output, history string
 	var names, lines []string
 	for _, p := range sim.Profiles() {
 		names = append(names, p.Name)
@@ -48,13 +48,8 @@ Profiles:
 ` + strings.Join(lines, "\n"),
 		Example: `  evensong sim --schedules 1000
   evensong sim --seed 4711 --schedules 1 --history history.txt`,
-		Args:          arguments(0, 0),
-		SilenceUsage:  true,
-		SilenceErrors: false,
+		Args: arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := checkOutput(output); err != nil {
-				return err
-			}
 			if !slices.Contains(names, b.Profile) {
 				return usage(fmt.Errorf("--profile %s: use %s", b.Profile, strings.Join(names, ", ")))
 			}
@@ -71,9 +66,9 @@ Profiles:
 	f.IntVar(&b.Schedules, "schedules", b.Schedules, "run `N` schedules")
 	f.StringVar(&b.Profile, "profile", sim.Profiles()[0].Name, "`PROFILE` of the faults, from the list above")
 	f.IntVarP(&b.Workers, "jobs", "j", b.Workers, "run `N` schedules in parallel")
-	_ = c.RegisterFlagCompletionFunc("profile", cobra.FixedCompletions(names, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(c, "profile", names...)
 	f.StringVar(&history, "history", "", "write all events to this `FILE`, one per line; needs --schedules 1")
-	f.StringVarP(&output, "output", "o", output, "output `FORMAT`: table or json")
+	bindOutput(c, &output)
 	return c
 }
 

@@ -125,7 +125,7 @@ if too few messages came in time.`,
 	f.IntVar(&s.Count, "count", 0, "stop after `N` messages (default: no limit)")
 	f.DurationVar(&s.For, "timeout", 0, "stop after this `DURATION`, including connecting (default: no limit)")
 	completeNoFiles(cmd, "count", "timeout")
-	_ = cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json", "raw"}, cobra.ShellCompDirectiveNoFileComp))
+	completeWords(cmd, "output", "text", "json", "raw")
 	session = bindSession(cmd, &s.Options, "")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var err error

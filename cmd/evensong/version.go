@@ -44,20 +44,17 @@ func newVersionCommand() *cobra.Command {
 		Args:    arguments(0, 0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			v := thisVersion()
-			switch output {
-			case "json":
+			if output == "json" {
 				return cli.WriteJSON(cmd.OutOrStdout(), v)
-			case "table":
-				fmt.Fprintf(cmd.OutOrStdout(), "evensong %s", v.Version)
-				if v.Revision != "" {
-					fmt.Fprintf(cmd.OutOrStdout(), " (%s)", v.Revision)
-				}
-				fmt.Fprintf(cmd.OutOrStdout(), "\n%s, %s; client protocol %s, daemon protocol %d\n", v.Go, v.System, v.ClientProtocol, v.DaemonProtocol)
-				return nil
 			}
-			return usage(fmt.Errorf("-o %q: use table or json", output))
+			fmt.Fprintf(cmd.OutOrStdout(), "evensong %s", v.Version)
+			if v.Revision != "" {
+				fmt.Fprintf(cmd.OutOrStdout(), " (%s)", v.Revision)
+			}
+			fmt.Fprintf(cmd.OutOrStdout(), "\n%s, %s; client protocol %s, daemon protocol %d\n", v.Go, v.System, v.ClientProtocol, v.DaemonProtocol)
+			return nil
 		},
 	}
-	cmd.Flags().StringVarP(&output, "output", "o", "table", "output `FORMAT`: table or json")
+	bindOutput(cmd, &output)
 	return cmd
 }
