@@ -4,6 +4,7 @@ package check
 
 import (
 	"fmt"
+	"iter"
 
 	"evensong/internal/proto/evs"
 )
@@ -40,6 +41,18 @@ func (x *index) deliveries(f func(p, ev int32, e *event)) {
 		for i := range events {
 			if events[i].kind == evs.TraceDeliver {
 				f(int32(p), int32(i), &events[i])
+			}
+		}
+	}
+}
+
+// deliveredIn yields the events in which a stay delivers a message of its own ring, with their numbers.
+func (x *index) deliveredIn(st *stay) iter.Seq2[int32, *event] {
+	return func(yield func(int32, *event) bool) {
+		events := x.procs[st.proc].events
+		for ev := st.first; ev < st.end; ev++ {
+			if e := &events[ev]; e.kind == evs.TraceDeliver && x.msgs[e.msg].ring == st.ring && !yield(ev, e) {
+				return
 			}
 		}
 	}
@@ -201,14 +214,9 @@ func checkEVS10(x *index, s *sink) {
 			continue
 		}
 		ps := passage{stay: int32(i), partial: st.tconf >= 0 && st.next < 0}
-		events := x.procs[st.proc].events
-		for ev := st.first; ev < st.end; ev++ {
-			e := &events[ev]
-			if e.kind != evs.TraceDeliver {
-				continue
-			}
+		for ev, e := range x.deliveredIn(st) {
 			m := &x.msgs[e.msg]
-			if m.ring != st.ring || st.pos[m.ord] != ev+1 {
+			if st.pos[m.ord] != ev+1 {
 				continue
 			}
 			switch {
@@ -275,14 +283,9 @@ func checkEVS11(x *index, s *sink) {
 		st := &x.stays[i]
 		done := map[int32]int32{} // sender -> length of the prefix known to be delivered
 		var cachedSender, cachedDone int32 = -1, 0
-		events := x.procs[st.proc].events
-		for ev := st.first; ev < st.end; ev++ {
-			e := &events[ev]
-			if e.kind != evs.TraceDeliver {
-				continue
-			}
+		for ev, e := range x.deliveredIn(st) {
 			m := &x.msgs[e.msg]
-			if m.service < evs.FIFO || m.nth < 0 || m.ring != st.ring {
+			if m.service < evs.FIFO || m.nth < 0 {
 				continue
 			}
 			if m.sender != cachedSender {
@@ -319,14 +322,9 @@ func checkEVS12(x *index, s *sink) {
 	for i := range x.stays {
 		st := &x.stays[i]
 		msgs := x.rings[st.ring].msgs
-		events := x.procs[st.proc].events
-		for ev := st.first; ev < st.end; ev++ {
-			e := &events[ev]
-			if e.kind != evs.TraceDeliver {
-				continue
-			}
+		for ev, e := range x.deliveredIn(st) {
 			m := &x.msgs[e.msg]
-			if !m.causal() || m.cause < 0 || m.ring != st.ring {
+			if !m.causal() || m.cause < 0 {
 				continue
 			}
 			s.seen(1)

@@ -2,9 +2,7 @@
 
 package check
 
-import (
-	"evensong/internal/proto/evs"
-)
+import "evensong/internal/proto/evs"
 
 // The rules about order, safety of delivery and the token: EVS-13, 14, 15, 17, 19, 20.
 
@@ -169,10 +167,8 @@ func checkEVS14(x *index, s *sink) {
 		st := &x.stays[i]
 		maxReg, maxTrans := int32(-1), int32(-1)
 		var regRec, transRec int32
-		events := x.procs[st.proc].events
-		for ev := st.first; ev < st.end; ev++ {
-			e := &events[ev]
-			if e.kind != evs.TraceDeliver || !x.msgs[e.msg].agreed() || x.msgs[e.msg].ring != st.ring {
+		for ev, e := range x.deliveredIn(st) {
+			if !x.msgs[e.msg].agreed() {
 				continue
 			}
 			s.seen(1)
@@ -226,14 +222,9 @@ func (x *index) safe(s *sink, counts func(st *stay, ev, q int32) bool) {
 	for r := range x.rings {
 		for _, si := range x.rings[r].stays {
 			st := &x.stays[si]
-			events := x.procs[st.proc].events
-			for ev := st.first; ev < st.end; ev++ {
-				e := &events[ev]
-				if e.kind != evs.TraceDeliver {
-					continue
-				}
+			for ev, e := range x.deliveredIn(st) {
 				m := &x.msgs[e.msg]
-				if m.service != evs.Safe || m.ring != st.ring {
+				if m.service != evs.Safe {
 					continue
 				}
 				c := st.conf

@@ -4,6 +4,7 @@ package check
 
 import (
 	"fmt"
+	"iter"
 	"slices"
 
 	"evensong/internal/proto/evs"
@@ -11,6 +12,17 @@ import (
 
 // The rules of guarantees, section 5. They check the records of users of view synchrony, not the daemon's views
 // underneath.
+
+// ofKind yields those of the records that have the kind, with their numbers.
+func (x *index) ofKind(recs []int32, kind evs.TraceKind) iter.Seq2[int32, *evs.Trace] {
+	return func(yield func(int32, *evs.Trace) bool) {
+		for _, rec := range recs {
+			if t := &x.recs[rec]; t.Kind == kind && !yield(rec, t) {
+				return
+			}
+		}
+	}
+}
 
 // checkVS1: a message is delivered in the view in which it was sent.
 func checkVS1(x *index, s *sink) {
@@ -20,11 +32,7 @@ func checkVS1(x *index, s *sink) {
 	}
 	for i := range v.stays {
 		st := &v.stays[i]
-		for _, rec := range st.events {
-			t := &x.recs[rec]
-			if t.Kind != evs.TraceVSMessage {
-				continue
-			}
+		for rec, t := range x.ofKind(st.events, evs.TraceVSMessage) {
 			s.seen(1)
 			cast, ok := v.casts[t.Digest]
 			if !ok {
@@ -55,11 +63,7 @@ func checkVS2(x *index, s *sink) {
 		}
 		for _, a := range class {
 			sa := &v.stays[a]
-			for _, rec := range sa.events {
-				t := &x.recs[rec]
-				if t.Kind != evs.TraceVSMessage {
-					continue
-				}
+			for rec, t := range x.ofKind(sa.events, evs.TraceVSMessage) {
 				s.seen(1)
 				cast, ok := v.casts[t.Digest]
 				if !ok {
@@ -143,10 +147,8 @@ func checkVS3(x *index, s *sink) {
 // checkVS4: a member sends nothing between the answer and the next view, nor without a view.
 func checkVS4(x *index, s *sink) {
 	v := x.vs()
-	for _, rec := range v.loose {
-		if t := &x.recs[rec]; t.Kind == evs.TraceVSMulticast {
-			s.fail(x.window(rec), "%s sends to %s without a view of it", t.Session.Name, t.Group)
-		}
+	for rec, t := range x.ofKind(v.loose, evs.TraceVSMulticast) {
+		s.fail(x.window(rec), "%s sends to %s without a view of it", t.Session.Name, t.Group)
 	}
 	for i := range v.stays {
 		answered := int32(-1)
@@ -168,18 +170,12 @@ func checkVS4(x *index, s *sink) {
 // self-leave.
 func checkVS5(x *index, s *sink) {
 	v := x.vs()
-	for _, rec := range v.loose {
-		if t := &x.recs[rec]; t.Kind == evs.TraceVSMessage {
-			s.fail(x.window(rec), "%s delivers a message of %s without a view of it", t.Session.Name, t.Group)
-		}
+	for rec, t := range x.ofKind(v.loose, evs.TraceVSMessage) {
+		s.fail(x.window(rec), "%s delivers a message of %s without a view of it", t.Session.Name, t.Group)
 	}
 	for i := range v.stays {
 		st := &v.stays[i]
-		for _, rec := range st.events {
-			t := &x.recs[rec]
-			if t.Kind != evs.TraceVSMessage {
-				continue
-			}
+		for rec, t := range x.ofKind(st.events, evs.TraceVSMessage) {
 			s.seen(1)
 			if !slices.Contains(st.info.Members, t.Sender) {
 				s.fail(x.window(st.rec, rec), "%s delivers a message of %s, which is not in it", v.text(st), t.Sender)
@@ -200,9 +196,8 @@ func checkVS6(x *index, s *sink) {
 		if st.next < 0 && (!x.h.Quiescent || st.left >= 0 || v.members[st.member].gone) {
 			continue
 		}
-		for _, rec := range st.events {
-			t := &x.recs[rec]
-			if t.Kind != evs.TraceVSMulticast || !vsAddressed(t, v.name(st)) {
+		for rec, t := range x.ofKind(st.events, evs.TraceVSMulticast) {
+			if !vsAddressed(t, v.name(st)) {
 				continue
 			}
 			s.seen(1)
