@@ -47,33 +47,25 @@ func transfer(id string, from, to, amount int64) Operation {
 	return Operation{ID: id, Transfer: &Transfer{From: from, To: to, Amount: amount}}
 }
 
-// An upgraded store applies each operation with all its migrations.
-type upgraded struct{ *store }
-
-func (s upgraded) Apply(at replicated.Moment, op Operation) (Result, error) {
-	at.Version = s.Version()
-	return s.store.Apply(at, op)
-}
-
-func newStore(t *testing.T, migrations []string) upgraded {
+func newStore(t *testing.T, migrations []string) *store {
 	s, err := openStore(t.TempDir(), migrations)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.Close()) })
 	_, err = s.Resume()
 	must(t, err)
-	return upgraded{s}
+	return s
 }
 
-func (s upgraded) perform(t *testing.T, op Operation, want Result) {
+func (s *store) perform(t *testing.T, op Operation, want Result) {
 	t.Helper()
-	got, err := s.Apply(replicated.Moment{}, op)
+	got, err := s.Apply(replicated.Moment{Version: s.Version()}, op)
 	must(t, errors.Join(err, s.Commit(op.ID)))
 	if got != want {
 		t.Errorf("%s: got %q, want %q", op.ID, got, want)
 	}
 }
 
-func (s upgraded) expect(t *testing.T, query, want string) {
+func (s *store) expect(t *testing.T, query, want string) {
 	t.Helper()
 	rows, err := s.query(t.Context(), Query{SQL: query})
 	if err != nil || fmt.Sprint(rows) != want {
@@ -82,7 +74,7 @@ func (s upgraded) expect(t *testing.T, query, want string) {
 }
 
 // readAll returns the rows of one commit, without the mark.
-func readAll(s upgraded) (any, error) {
+func readAll(s *store) (any, error) {
 	tx, err := s.readers.Begin()
 	if err != nil {
 		return nil, err
@@ -98,17 +90,14 @@ func readAll(s upgraded) (any, error) {
 	return fmt.Sprintf("%#v", tables), err
 }
 
-func fillDisk(s upgraded) error {
+func fillDisk(s *store) error {
 	s.exec("PRAGMA max_page_count = 1")
 	return s.failure
 }
 
 func TestRules(t *testing.T) {
-	evensongtest.CheckDiskMachine(t, evensongtest.DiskStore[upgraded]{
-		Open: func(dir string) (upgraded, error) {
-			s, err := openStore(dir, migrations)
-			return upgraded{s}, err
-		},
+	evensongtest.CheckDiskMachine(t, evensongtest.DiskStore[*store]{
+		Open: func(dir string) (*store, error) { return openStore(dir, migrations) },
 		Read: readAll, CreateUnmarked: createOld, FillDisk: fillDisk,
 	},
 		open("a", 1, 10), open("b", 2, 0), open("c", 2, 5), transfer("d", 1, 2, 6), transfer("e", 1, 2, 6),
