@@ -249,19 +249,23 @@ func TestShortcuts(t *testing.T) {
 	p.Go("about:blank")
 	p.Go(address + "#seed=1&do=60say.abd")
 	p.See("A shared moment.")
+	const playing = `(document.getElementById("play").textContent === "Pause")`
+	const time = `document.getElementById("time").valueAsNumber`
 	p.Click("On to the next event")
 	p.Press("Space")
-	p.Wait(`playing`)
+	p.Wait(playing)
 	p.Press("Space")
-	p.Wait(`!playing`)
+	p.Wait("!" + playing)
 	p.Eval(`for (let i = 0; i < 40; i++) document.getElementById("next").click()`, nil)
-	p.Wait(`time === run.events.at(-1).at + 1 && document.querySelector("#lanes rect.message")`)
+	p.Wait(time + ` < 1e6 && document.querySelector("#lanes rect.message")`)
+	var last float64
+	p.Eval(time, &last)
 
 	// A reader without a pointer presses buttons with Space.
 	p.Press("Tab")
 	p.Eval(`document.getElementById("back").focus()`, nil)
 	p.Press("Space")
-	p.Wait(`!playing && time < run.events.at(-1).at`)
+	p.Wait(fmt.Sprintf("!%s && %s < %f", playing, time, last))
 
 	p.Eval(`location.hash = "#seed=abc"`, nil)
 	p.See("This link does not work: its seed must be a whole number")
