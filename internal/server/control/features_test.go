@@ -18,6 +18,7 @@ func TestFeaturesOf(t *testing.T) {
 		Levels: []uint8{5, 4, 6},
 	}
 	want := []api.Feature{
+		{Name: "admin", Used: true, Lacking: []string{}},
 		{Name: "level-4", Used: true, Lacking: []string{}},
 		{Name: "level-5", Lacking: []string{"b"}},
 		{Name: "level-6", Lacking: []string{"a", "b"}},
@@ -25,7 +26,7 @@ func TestFeaturesOf(t *testing.T) {
 	if got := featuresOf(&st); !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	if got := featuresOf(&node.Status{}); len(got) != 0 {
+	if got := featuresOf(&node.Status{}); len(got) != 1 {
 		t.Errorf("before the first configuration: %v", got)
 	}
 }

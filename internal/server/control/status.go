@@ -291,7 +291,8 @@ func (c *Control) configuration(st *state, out *api.Status) {
 
 // featuresOf returns the protocol levels that any member offers, each with the members that lack it.
 func featuresOf(st *node.Status) []api.Feature {
-	out := []api.Feature{}
+	// Without this entry, the commands of 0.8.0 ask no other daemon, so "status --check" misses their failures.
+	out := []api.Feature{{Name: "admin", Used: true, Lacking: []string{}}}
 	var highest uint8
 	for _, offer := range st.Levels {
 		highest = max(highest, offer)
