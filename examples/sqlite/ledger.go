@@ -13,7 +13,7 @@ import (
 )
 
 // migrations are numbered from 1. Append new ones, and never edit one that a member has committed. Snapshots copy rows,
-// so give each table a primary key, and use neither AUTOINCREMENT nor generated columns.
+// so make each table STRICT, give it a primary key, and use neither AUTOINCREMENT nor generated columns.
 var migrations = []string{
 	`CREATE TABLE accounts (id INTEGER PRIMARY KEY CHECK (id > 0), owner TEXT NOT NULL,
 		balance INT NOT NULL CHECK (balance >= 0)) STRICT`,

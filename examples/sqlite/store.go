@@ -44,10 +44,7 @@ func openStore(dir string, migrations []string) (*store, error) {
 	s.readers, _ = sql.Open("sqlite3", "file:"+s.path+"?mode=ro")
 	s.readers.SetMaxOpenConns(4) // further queries wait
 	// The operator may just have copied the file. Sync it first, because closing it later would drop SQLite's locks.
-	err := cmp.Or(os.MkdirAll(dir, 0o700), syncFile(s.path, os.O_CREATE))
-	if err == nil {
-		err = s.setUp()
-	}
+	err := cmp.Or(os.MkdirAll(dir, 0o700), syncFile(s.path, os.O_CREATE), s.setUp())
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", s.path, err), s.Close())
 	}
@@ -56,33 +53,36 @@ func openStore(dir string, migrations []string) (*store, error) {
 
 // setUp adds the store's own tables to a new file, or to one with exactly the schema of migration 1.
 func (s *store) setUp() error {
+	want, errMigrations := tryMigrations(s.migrations)
 	schema, err := describe(s.db, "")
-	if err != nil || strings.Contains(schema, "CREATE TABLE replication (id INTEGER PRIMARY KEY, mark TEXT") {
+	err = cmp.Or(errMigrations, err)
+	script, mark, report := s.migrations[0], "", "ok"
+	switch {
+	case err != nil || strings.Contains(schema, "CREATE TABLE replication (id INTEGER PRIMARY KEY, mark TEXT"):
 		return err
+	case schema == want:
+		script, mark, err = "", replicated.Unmarked, s.db.QueryRow("PRAGMA integrity_check(1)").Scan(&report)
+	case schema != "":
+		return fmt.Errorf("the file has the schema\n%s\nbut migration 1 has\n%s", schema, want)
 	}
-	script, mark := s.migrations[0], ""
-	if schema != "" {
-		script, mark, err = "", replicated.Unmarked, s.checkAdoptable(schema)
+	if err != nil || report != "ok" {
+		return cmp.Or(err, errors.New(report))
 	}
-	if err == nil {
-		_, err = s.db.Exec("BEGIN;"+script+";"+ownTables+"; INSERT INTO replication VALUES (1, ?, 1); COMMIT", mark)
-	}
+	_, err = s.db.Exec("BEGIN;"+script+";"+ownTables+"; INSERT INTO replication VALUES (1, ?, 1); COMMIT", mark)
 	return err
 }
 
-func (s *store) checkAdoptable(schema string) error {
+// tryMigrations runs them in memory, and returns the schema after the first one.
+func tryMigrations(migrations []string) (string, error) {
 	model, _ := sql.Open("sqlite3", ":memory:")
 	defer model.Close()
-	want, err := describe(model, s.migrations[0])
-	if err != nil || schema != want {
-		return cmp.Or(err, fmt.Errorf("the file has the schema\n%s\nbut migration 1 has\n%s", schema, want))
+	first, err := describe(model, migrations[0])
+	_, errLater := model.Exec(ownTables + ";" + strings.Join(migrations[1:], ";"))
+	const lax = "SELECT name FROM pragma_table_list WHERE type != 'view' AND NOT strict AND name NOT GLOB 'sqlite_*'"
+	if model.QueryRow(lax).Scan(&first) == nil { // the driver would alter values of types such as BOOLEAN
+		return "", fmt.Errorf("the table %s must be STRICT", first)
 	}
-	var report string
-	err = s.db.QueryRow("PRAGMA integrity_check(1)").Scan(&report)
-	if err == nil && report != "ok" {
-		return errors.New(report)
-	}
-	return err
+	return first, cmp.Or(err, errLater)
 }
 
 // describe runs a script, and returns the encoding and the schema with single spaces. An empty file has neither.

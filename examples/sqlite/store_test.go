@@ -239,6 +239,20 @@ func TestUnfitFiles(t *testing.T) {
 	}
 }
 
+// The driver converts the values of some declared types, so a snapshot would give a member other data.
+func TestUnfitMigrations(t *testing.T) {
+	for migration, want := range map[string]string{
+		"CREATE TABLE flags (id INTEGER PRIMARY KEY, is_set BOOLEAN)": "flags must be STRICT",
+		"ALTER TABLE accounts ADD COLUMN opened DATETIME":             "DATETIME",
+		"DROP TABLE missing": "no such table",
+	} {
+		_, err := openStore(t.TempDir(), []string{migrations[0], migration})
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", migration, err, want)
+		}
+	}
+}
+
 // A snapshot carries what later migrations may add, and a wrong one changes nothing.
 func TestSnapshot(t *testing.T) {
 	source := newStore(t, []string{migrations[0], `CREATE TABLE t (n INTEGER PRIMARY KEY, value ANY) STRICT;
