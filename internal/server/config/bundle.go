@@ -19,7 +19,8 @@ import (
 
 var pemBegin = []byte("-----BEGIN")
 
-// LoadKeyPair reads a certificate and its key, in each form that TLSCertificate and TLSKey may have.
+// LoadKeyPair reads a certificate and its key, in each form that TLSCertificate and TLSKey may have. It refuses a
+// chain of which it cannot use a part.
 func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, errCert := os.ReadFile(certFile)
 	key, errKey := os.ReadFile(keyFile)
@@ -33,15 +34,16 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	return pair, err
 }
 
-// keyPair parses a certificate and its key. An error comes with the damaged parts of both files, if there are any.
+// keyPair parses a certificate and its key. It also returns the parts of the chain that it skips, and after an
+// error those of the key.
 func keyPair(certFile, keyFile string, cert, key []byte) (pair tls.Certificate, damage Problems, err error) {
 	certText, _, _ := textfile.Decode(cert) // empty after an error, which readBundle reports
 	keyText, _, _ := textfile.Decode(key)
 	pair, err = tls.X509KeyPair(certText, keyText)
+	_, damage = readBundle(certFile, cert)
 	if err != nil {
-		_, inCert := readBundle(certFile, cert)
 		_, inKey := readBundle(keyFile, key)
-		damage = append(inCert, inKey...)
+		damage = append(damage, inKey...)
 	}
 	return pair, damage, err
 }

@@ -166,6 +166,17 @@ func TestSavedKeyPairs(t *testing.T) {
 	}
 }
 
+// Without a line end between two intermediate certificates, Go would serve the chain without them.
+func TestGluedChain(t *testing.T) {
+	pair := testcert.New(t).Named("alpha")
+	cert, key := pair.Files(t, t.TempDir(), "alpha")
+	write(t, cert, string(pair.Cert)+strings.TrimSpace(string(pair.Cert))+string(pair.Cert))
+	_, err := LoadKeyPair(cert, key)
+	if !strings.Contains(fmt.Sprint(err), "damaged") {
+		t.Error(err)
+	}
+}
+
 // A certificate, key or authority without a usable block gets an error that names the cause.
 func TestDamagedPEM(t *testing.T) {
 	replace := func(from, to string) func(string) string {

@@ -152,7 +152,7 @@ func (c *Config) loadCertificate(t *TLS, p purpose, now time.Time) (*Certificate
 		} else {
 			out.TLS.Certificates = []tls.Certificate{pair}
 			out.Text = certificateText(&pair)
-			_, out.Skipped = readBundle(t.CertFile, cert)
+			out.Skipped = damage
 			problems = append(problems, p.leafProblems(t.CertFile, pair.Leaf, now)...)
 			for _, e := range ChainExpiries(&pair) {
 				problems = append(problems, e.problems(t.CertFile, p, now)...)
