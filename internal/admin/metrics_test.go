@@ -97,8 +97,8 @@ var update = flag.Bool("update", false, "write the table of docs/metrics.md anew
 
 // forDevelopers matches the metrics that only their HELP lines explain.
 var forDevelopers = regexp.MustCompile(`^evensong_(datagram_runs|datagrams_(sent|received|to|loss)|token_r|ring_.*packets|` +
-	`packets?_(sent|received|delivered|recovered|bytes)|.*_calls_|group_address|stream_(dials|queued|drops)|wakeups|` +
-	`recoveries|messages_(withheld|delivered)|input_|tls_handshakes|configuration_segments)`)
+	`packets?_(received|delivered|recovered|bytes)|.*_calls_|group_address|stream_(dials|queued|drops)|wakeups|` +
+	`recoveries|messages_withheld|input_|tls_handshakes|configuration_segments)`)
 
 // TestMetricsPage: the manual has the table of metrics from the code, and names no other metric.
 func TestMetricsPage(t *testing.T) {
