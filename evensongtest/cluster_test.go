@@ -109,14 +109,10 @@ func TestGroups(t *testing.T) {
 		for i := range large {
 			large[i] = byte(i % 251)
 		}
-		if err := a.Multicast(t.Context(), client.Agreed, 0, large, "room"); err != nil {
-			t.Fatal(err)
-		}
+		must(t, a.Multicast(t.Context(), client.Agreed, 0, large, "room"))
 		for {
 			ev, err := b.Next(t.Context())
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			if m, ok := ev.(*client.Message); ok {
 				if !bytes.Equal(m.Data, large) {
 					t.Errorf("received %d other bytes", len(m.Data))
@@ -146,13 +142,9 @@ func TestViews(t *testing.T) {
 		var members []*vsync.Conn
 		for _, daemon := range []string{"a", "b"} {
 			m, err := vsync.Dial(t.Context(), "", vsync.WithClient(c.From(daemon)), vsync.WithAutoFlush())
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			defer m.Close()
-			if err := m.Join(t.Context(), "room"); err != nil {
-				t.Fatal(err)
-			}
+			must(t, m.Join(t.Context(), "room"))
 			members = append(members, m)
 		}
 		view := func(want int) {
@@ -160,9 +152,7 @@ func TestViews(t *testing.T) {
 			for _, m := range members {
 				for n := 0; n != want; {
 					ev, err := m.Next(t.Context())
-					if err != nil {
-						t.Fatal(err)
-					}
+					must(t, err)
 					if v, ok := ev.(*vsync.View); ok {
 						n = len(v.Members)
 					}
@@ -213,9 +203,7 @@ func TestCrashBehindPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := evensongtest.Start(t, "a", "b")
 		s, err := client.Dial(t.Context(), "4803@b", c.From("a"))
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer s.Close()
 		c.Partition("a", "b")
 		c.Crash("b")
@@ -275,9 +263,7 @@ func TestHistory(t *testing.T) {
 			log = r.run(func() {
 				c := evensongtest.Config{Seed: seed}.Start(r, "a", "b", "c")
 				a, b := c.Open("a", "demo"), c.Dial("b", client.WithName("ben"))
-				if err := b.Join(t.Context(), "room"); err != nil {
-					t.Fatal(err)
-				}
+				must(t, b.Join(t.Context(), "room"))
 				c.Partition("a", "b c")
 				a.Counter("n").Add(t.Context(), 1)
 				c.Heal()

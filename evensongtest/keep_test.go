@@ -113,9 +113,7 @@ func (k *keepTest[V]) want(key, value string) {
 
 func TestUpdateTable(t *testing.T) {
 	table, err := os.ReadFile("../replicated/testdata/updates.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	eachWay(t, func(t *testing.T, k *keepTest[tableUser]) {
 		for line := range strings.Lines(string(table)) {
 			if line[0] == '#' {

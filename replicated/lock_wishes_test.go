@@ -39,9 +39,7 @@ func TestCostOfWishes(t *testing.T) {
 		time.Sleep(time.Second)
 
 		other, err := s.openOwnRoster(ctx, "lead:1")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		_, woken, _ := other.first()
 		other.close()
 		err = s.HandOver(ctx, "0", "second")

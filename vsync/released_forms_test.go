@@ -23,9 +23,7 @@ func TestHistoryAsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := func(commit, form string, h *History) []byte {
 			stored, err := h.MarshalBinary()
-			if err != nil {
-				t.Fatal(err)
-			}
+			must(t, err)
 			return testrelease.Frozen(t, commit, form, stored)
 		}
 		check := func(commit, form string, h *History) {

@@ -30,9 +30,7 @@ func alone(t testing.TB, voters ...string) string {
 func dial(t testing.TB, addr, name string, opts ...Option) *Conn {
 	t.Helper()
 	c, err := Dial(testwait.Context(t), addr, append(opts, WithClient(client.WithName(name)))...)
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	t.Cleanup(func() { c.Close() })
 	return c
 }

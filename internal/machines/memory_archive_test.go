@@ -71,8 +71,7 @@ func unpack(t *testing.T, name string) string {
 	must(t, err)
 	defer archive.Close()
 	dir := t.TempDir()
-	err = os.CopyFS(dir, archive)
-	must(t, err)
+	must(t, os.CopyFS(dir, archive))
 	return dir
 }
 

@@ -23,13 +23,12 @@ func TestLateOperationHasReason(t *testing.T) {
 				late <- err
 			}()
 			synctest.Wait()
-			err := s.DeleteMachine(t.Context(), "notes")
-			must(t, err)
+			must(t, s.DeleteMachine(t.Context(), "notes"))
 			if isReplaced {
 				openNotes(t, s)
 			}
 			cable.Plug()
-			err = <-late
+			err := <-late
 			if !strings.Contains(fmt.Sprint(err), want) || !strings.Contains(fmt.Sprint(o.Err()), want) {
 				t.Errorf("REASON: the operation gets %v, and the copy %v, want %v", err, o.Err(), want)
 			}

@@ -37,9 +37,7 @@ func captureLog(t *testing.T) func() string {
 func start[M machine[Op, R], Op, R any](c *cluster, fresh func() M, opts ...Option) *object[M, Op, R] {
 	c.t.Helper()
 	o, err := openMachine(c.t.Context(), c.open(opts...), "service", fresh)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	return o
 }
 

@@ -22,9 +22,7 @@ func (c *cluster) openRuled(version int, opts ...Option) (*ruledObject, error) {
 func (c *cluster) mustOpenRuled(version int, opts ...Option) *ruledObject {
 	c.t.Helper()
 	o, err := c.openRuled(version, opts...)
-	if err != nil {
-		c.t.Fatal(err)
-	}
+	must(c.t, err)
 	synctest.Wait()
 	return o
 }
@@ -62,8 +60,7 @@ func TestHeldVersion(t *testing.T) {
 		_ = old.space.Close()
 
 		b.SetAnnouncing(true) // it is slow to renew its entry
-		err = errors.Join(a.Upgrade(ctx), a.Upgrade(ctx))
-		must(t, err)
+		must(t, a.Upgrade(ctx), a.Upgrade(ctx))
 		wantVersion(t, "PERMITTED: after the upgrade", 2, a, b, eager)
 		_, err = c.openRuled(1, replicated.WithHeldVersion())
 		if !errors.Is(err, ErrStopped) {

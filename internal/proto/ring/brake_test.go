@@ -69,9 +69,7 @@ func TestBrakeOpensInLongGap(t *testing.T) {
 func fixWindows(w *net, i int) {
 	m := w.members[i].m
 	cfg, err := m.Config().WithWindows(1024, 40, 20)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	w.must(err)
 	m.Reconfigure(w.Now, cfg)
 }
 

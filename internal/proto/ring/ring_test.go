@@ -225,9 +225,7 @@ func (w *net) after(i int) {
 		w.lost = append(w.lost, fmt.Sprintf("%d: %v", i, m.fx.Lost))
 	}
 	m.fx.Reset()
-	if err := m.m.CheckInvariants(); err != nil {
-		w.t.Fatal(err)
-	}
+	w.must(m.m.CheckInvariants())
 	for n := seq.Num(len(m.got) + 1); n <= m.m.ARU(); n++ {
 		m.got = append(m.got, crc32.Checksum(m.m.Packet(n).Pieces(), castagnoli))
 	}
