@@ -19,6 +19,7 @@ import (
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 )
 
 func TestRealSockets(t *testing.T) {
@@ -138,10 +139,7 @@ func TestRefusedBeforeReading(t *testing.T) {
 }
 
 func TestDialUnreachable(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := testport.Listen(t)
 	free := ln.Addr().String()
 	ln.Close()
 	notFound := WithDialFunc(func(context.Context, string, string) (net.Conn, error) {

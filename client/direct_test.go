@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -93,11 +94,7 @@ func TestExtendWaitsForPush(t *testing.T) {
 }
 
 func TestDirectWriteAllocatesNothing(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := testport.Listen(t)
 	nc, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)

@@ -3,9 +3,10 @@
 package client_test
 
 import (
-	"os"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // TestRecipes: each piece of Go in docs/client-go.md is part of an example that is compiled and run.
@@ -19,17 +20,9 @@ func TestRecipes(t *testing.T) {
 	}
 	var examples strings.Builder
 	for _, file := range []string{"example_test.go", "../evensongtest/example_test.go"} {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		examples.WriteString(flat(string(text)))
+		examples.WriteString(flat(string(testtext.ReadFile(t, file))))
 	}
-	page, err := os.ReadFile("../docs/client-go.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	pieces := strings.Split(string(page), "```go\n")[1:]
+	pieces := strings.Split(string(testtext.ReadFile(t, "../docs/client-go.md")), "```go\n")[1:]
 	if len(pieces) < 4 {
 		t.Errorf("found %d pieces of Go", len(pieces))
 	}

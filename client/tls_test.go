@@ -22,6 +22,7 @@ import (
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -116,11 +117,7 @@ func testTLSErrors(t *testing.T, startWith func(testing.TB, daemon.Config) strin
 	elsewhere := start(daemon.Config{TLS: pair(func(c *x509.Certificate) { c.DNSNames, c.IPAddresses = []string{"db1.example.org"}, nil })})
 	full := start(daemon.Config{TLS: good, MaxSessions: 1})
 	dialDaemon(t, full, "first")
-	echo, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer echo.Close()
+	echo := testport.Listen(t)
 	go func() {
 		for {
 			c, err := echo.Accept()

@@ -17,16 +17,13 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
+	"evensong/internal/testing/testtext"
 )
 
 // write makes a file, with the name of a configuration file.
 func write(t *testing.T, text string) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "spread.conf")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return testtext.TempFile(t, "spread.conf", text)
 }
 
 const twoDaemons = "Spread_Segment 127.0.0.1:4803 {\n a 127.0.0.1\n b 127.0.0.2\n}\n"

@@ -131,10 +131,7 @@ func TestDialerGetsHostNames(t *testing.T) {
 	routes := map[string]string{}
 	var all []Config
 	for _, name := range []string{"a", "b", "c"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := testport.Listen(t)
 		routes[name+".invalid:4803"] = l.Addr().String()
 		all = append(all, Config{Name: name, AdvertiseHost: name + ".invalid", Streams: byName{l, routes}, Join: true,
 			PeerHosts: []string{"a.invalid"}, ClusterKey: streamKey})

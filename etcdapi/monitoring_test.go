@@ -8,7 +8,6 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -26,6 +25,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -62,9 +62,7 @@ func withFile(t *testing.T, name, settings string) func(*daemon.Config) {
 		testport.Addr(t).Port(), name, filepath.Dir(path), settings)
 	text += "DataDurability = memory\n"
 	text += fmt.Sprintln("TokenTimeout =", testwait.TokenTimeout.Milliseconds())
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, path, text)
 	return func(c *daemon.Config) {
 		logger := c.Logger
 		*c = must(daemon.Load(path))

@@ -5,7 +5,6 @@ package evensongtest_test
 import (
 	"encoding/json"
 	"errors"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"evensong/evensongtest"
 	"evensong/internal/shared/statecodec"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/replicated"
 )
 
@@ -112,8 +112,7 @@ func (k *keepTest[V]) want(key, value string) {
 }
 
 func TestUpdateTable(t *testing.T) {
-	table, err := os.ReadFile("../replicated/testdata/updates.txt")
-	must(t, err)
+	table := testtext.ReadFile(t, "../replicated/testdata/updates.txt")
 	eachWay(t, func(t *testing.T, k *keepTest[tableUser]) {
 		for line := range strings.Lines(string(table)) {
 			if line[0] == '#' {

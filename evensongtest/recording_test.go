@@ -5,11 +5,11 @@ package evensongtest
 import (
 	"encoding/gob"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"evensong/internal/testing/testtext"
 	"evensong/replicated"
 )
 
@@ -139,10 +139,7 @@ func TestRecordingFiles(t *testing.T) {
 	wantRecording(t, "Restore misses", file, func() *frozenTill { return &frozenTill{*newTill(), true} })
 	wantRecording(t, "restore a recorded snapshot", file, newTill)
 	for text, want := range map[string]string{"": "no complete", "{}": "no complete", `{"Format":2}`: "later release"} {
-		err := os.WriteFile(file, []byte(text), 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, file, text)
 		wantRecording(t, want, file, newTill)
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 // script runs shell commands in dir, and returns their output.
@@ -36,11 +37,7 @@ func script(t *testing.T, dir, commands string, args ...string) string {
 
 // commands returns the blocks of commands below a heading of a page of the manual.
 func commands(t *testing.T, name, heading string, want int) []string {
-	page, err := os.ReadFile("../docs/" + name)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), heading)
+	_, section, _ := strings.Cut(string(testtext.ReadFile(t, "../docs/"+name)), heading)
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := regexp.MustCompile(`(?m)(^    .*\n)+`).FindAllString(section, -1)
 	if len(blocks) != want {

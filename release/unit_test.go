@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"evensong/internal/testing/testtext"
 )
 
 // deaths are ways in which a Go program ends, and whether systemd must start it again.
@@ -49,10 +51,7 @@ func TestUnitRestarts(t *testing.T) {
 		time.Sleep(time.Minute)
 		syscall.Exit(0)
 	}
-	text, err := os.ReadFile("files/evensong.service")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := testtext.ReadFile(t, "files/evensong.service")
 	unit := map[string][]string{}
 	for line := range strings.Lines(string(text)) {
 		key, value, _ := strings.Cut(line, "=")

@@ -19,6 +19,7 @@ import (
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testport"
 )
 
 // needs skips a test on machines that lack one of the programs. A run of long tests fails there.
@@ -170,11 +171,7 @@ func compileWith(t *testing.T, compiler, dir string, files []string, args ...str
 // test has it.
 func number(t *testing.T) string {
 	t.Helper()
-	held, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { held.Close() })
+	held := testport.Listen(t)
 	return fmt.Sprint(held.Addr().(*net.TCPAddr).Port)
 }
 

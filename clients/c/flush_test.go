@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -23,6 +22,7 @@ import (
 	"evensong/internal/sim/check"
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/vsync"
 )
 
@@ -94,17 +94,12 @@ func TestFlushMutants(t *testing.T) {
 		{"flush_request.c", "g->state == EV_AGREE || ", ""},
 		{"flush_request.c", "g->state != EV_STEADY && ", ""},
 	} {
-		source, err := os.ReadFile(filepath.Join(dir, "src", m.file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		source := testtext.ReadFile(t, filepath.Join(dir, "src", m.file))
 		if strings.Count(string(source), m.old) != 1 {
 			t.Fatalf("%s must have %q once", m.file, m.old)
 		}
 		mutant := filepath.Join(t.TempDir(), m.file)
-		if err := os.WriteFile(mutant, []byte(strings.Replace(string(source), m.old, m.new, 1)), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, mutant, strings.Replace(string(source), m.old, m.new, 1))
 		// It takes the place of the library's own file.
 		program := compile(t, dir, nil, append(slices.Clone(machine), mutant, filepath.Join(dir, "build", "libevensong.a"),
 			"-I"+filepath.Join(dir, "src"), "-I"+filepath.Join(dir, "include", "evensong"))...)

@@ -5,7 +5,6 @@ package c_test
 import (
 	"bufio"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,23 +12,19 @@ import (
 
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 // example compiles the program of the README that includes a header. It connects to the daemon at the address.
 func example(t *testing.T, header, daemon string) string {
 	t.Helper()
-	page, err := os.ReadFile("README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testtext.ReadFile(t, "README.md")
 	begin := "#include <evensong/" + header + ">\n"
 	_, text, _ := strings.Cut(string(page), "```c\n"+begin)
 	text, _, _ = strings.Cut(text, "```")
 	text = begin + strings.ReplaceAll(text, "4803@localhost", daemon)
 	dir, source := build(t), filepath.Join(t.TempDir(), "example.c")
-	if err := os.WriteFile(source, []byte(text), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, source, text)
 	return compile(t, dir, nil, source, "-I"+filepath.Join(dir, "include"), filepath.Join(dir, "build", "libevensong.a"))
 }
 

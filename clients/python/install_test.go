@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/testing/interop"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 // command runs a program and returns its output. It must succeed.
@@ -35,17 +36,12 @@ func checkout(t *testing.T) string {
 	for _, file := range []string{
 		"LICENSE", "clients/python/README.md", "clients/python/build_backend.py", "clients/python/pyproject.toml",
 	} {
-		data, err := os.ReadFile(filepath.Join("../..", file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		data := testtext.ReadFile(t, filepath.Join("../..", file))
 		to := filepath.Join(top, file)
 		if err := os.MkdirAll(filepath.Dir(to), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if err := os.WriteFile(to, data, 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, to, data)
 	}
 	return top
 }
@@ -74,14 +70,8 @@ func TestInstall(t *testing.T) {
 	}
 
 	// Away from the checkout the example has only the installed package.
-	example, err := os.ReadFile("../../examples/simple/simple.py")
-	if err != nil {
-		t.Fatal(err)
-	}
-	alone := filepath.Join(t.TempDir(), "simple.py")
-	if err := os.WriteFile(alone, example, 0o644); err != nil {
-		t.Fatal(err)
-	}
+	example := testtext.ReadFile(t, "../../examples/simple/simple.py")
+	alone := testtext.TempFile(t, "simple.py", example)
 	_, addrs := interop.Cluster(t, 1)
 	cmd := interop.Command(t, inside, alone, addrs[0])
 	cmd.Stdin = strings.NewReader("good evening\n")
@@ -93,9 +83,7 @@ func TestInstall(t *testing.T) {
 	command(t, py, "-m", "pip", "--isolated", "--python", inside, "install", "--no-index", "--no-cache-dir",
 		"--disable-pip-version-check", "-e", filepath.Join(top, "clients/python"))
 	edited := filepath.Join(top, "clients/python/evensong/_version.py")
-	if err := os.WriteFile(edited, []byte("__version__ = 'edited'\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, edited, "__version__ = 'edited'\n")
 	if got := command(t, inside, "-I", "-c", "import evensong; print(evensong.__version__)"); got != "edited\n" {
 		t.Errorf("the editable install has the version %q", got)
 	}
@@ -129,10 +117,7 @@ func TestSameBytes(t *testing.T) {
 		out := filepath.Join(t.TempDir(), "dist")
 		built[i] = map[string][]byte{}
 		for _, name := range strings.Fields(command(t, py, filepath.Join(checkout(t), "clients/python/build_backend.py"), out)) {
-			data, err := os.ReadFile(filepath.Join(out, name))
-			if err != nil {
-				t.Fatal(err)
-			}
+			data := testtext.ReadFile(t, filepath.Join(out, name))
 			built[i][name] = data
 		}
 	}

@@ -21,16 +21,14 @@ import (
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
 // TestPromises checks each row of testdata/promises.txt with the Go client and with both interfaces of Python.
 func TestPromises(t *testing.T) {
 	interpreter(t) // it may skip this test, but not from inside a subtest
-	table, err := os.ReadFile("testdata/promises.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	table := testtext.ReadFile(t, "testdata/promises.txt")
 	socket := filepath.Join(testcluster.ShortDir(t), "s")
 	at := addresses{readOnly: "unix:" + socket}
 	at.full = testdaemon.Listening(t, daemon.Config{

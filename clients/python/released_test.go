@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"evensong/internal/testing/testrelease"
+	"evensong/internal/testing/testtext"
 )
 
 // TestReleasedSurface: what programs can use of the previous release is still there. To list it anew:
@@ -24,10 +25,7 @@ func TestReleasedSurface(t *testing.T) {
 	}
 	var source []byte
 	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		text := testtext.ReadFile(t, file)
 		source = append(source, text...)
 	}
 	cmd := python(t, "testdata/surface.py")
@@ -45,10 +43,7 @@ func TestReleasedSurface(t *testing.T) {
 		}
 	}
 	exported := strings.Fields(command(t, interpreter(t), "-B", "-S", "-c", "import evensong; print(*dir(evensong))"))
-	released, err := os.ReadFile("testdata/" + testrelease.Previous[:8] + ".txt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	released := testtext.ReadFile(t, "testdata/"+testrelease.Previous[:8]+".txt")
 	for line := range strings.Lines(string(released)) {
 		line = strings.TrimSuffix(line, "\n")
 		if !slices.Contains(today, line) {

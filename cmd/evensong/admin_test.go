@@ -18,6 +18,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
+	"evensong/internal/testing/testtext"
 )
 
 // evensong runs the program with arguments and returns its exit status and output.
@@ -25,14 +26,6 @@ func evensong(args ...string) (code int, stdout, stderr string) {
 	var out, errs bytes.Buffer
 	code = run(append([]string{"evensong"}, args...), strings.NewReader(""), &out, &errs)
 	return code, out.String(), errs.String()
-}
-
-// writeFile writes a file that only its owner can read.
-func writeFile(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // serveAdmin answers at an admin socket until the test ends.
@@ -103,7 +96,7 @@ func TestCompletion(t *testing.T) {
 	// called beta.
 	dir := t.TempDir()
 	for _, name := range []string{"alpha-1.admin", "gamma-1.admin"} {
-		writeFile(t, filepath.Join(dir, name), "")
+		testtext.WriteFile(t, filepath.Join(dir, name), "")
 	}
 	for _, name := range []string{"alpha-2.admin", "beta-1.admin", "beta-2.admin"} {
 		serveAdmin(t, filepath.Join(dir, name), http.NotFound)
@@ -129,8 +122,7 @@ func TestCompletion(t *testing.T) {
 
 func TestParseSpmonitor(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", t.TempDir()) // without the sockets of daemons that run on this machine
-	conf := filepath.Join(t.TempDir(), "spread.conf")
-	writeFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }\nRuntimeDir = /run/here\n")
+	conf := testtext.TempFile(t, "spread.conf", "Spread_Segment unicast { a 127.0.0.1 }\nRuntimeDir = /run/here\n")
 	for _, row := range []struct {
 		args string
 		want string // part of the error
@@ -189,7 +181,7 @@ func TestSpmonitorFindsFile(t *testing.T) {
 	t.Setenv("XDG_RUNTIME_DIR", dir)
 	t.Setenv(envAdmin, "gone")
 	t.Setenv(envRuntimeDir, "")
-	writeFile(t, "spread.conf", "Spread_Segment 127.0.0.255 { a 127.0.0.1 }\nRuntimeDir = /run/here\n")
+	testtext.WriteFile(t, "spread.conf", "Spread_Segment 127.0.0.255 { a 127.0.0.1 }\nRuntimeDir = /run/here\n")
 	asked := func() string {
 		var out, errs bytes.Buffer
 		run([]string{"spmonitor"}, strings.NewReader("0\n9\n"), &out, &errs)

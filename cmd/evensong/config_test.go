@@ -8,12 +8,12 @@ import (
 	"errors"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
+	"evensong/internal/testing/testtext"
 )
 
 // TestConfigCommand runs the commands like a user and checks their output and exit status.
@@ -25,7 +25,7 @@ func TestConfigCommand(t *testing.T) {
 		"rules.conf": "Spread_Segment 10.0.0.255 { a 10.0.0.1\n b 10.0.0.2 }\nWindow = 90\nDaemonUser = evensong\nEventTimeStamp\nAccessRules {\n deny join group=x\n}\n",
 		"bad.conf":   "Spread_Segment 10.0.0.255 { a 10.0.0.1 }\nWidnow = 1\nTokenTimeout = x\n",
 	} {
-		writeFile(t, name, content)
+		testtext.WriteFile(t, name, content)
 	}
 	t.Setenv("EVENSONG_CLUSTER", "choir")
 	for _, row := range []struct {
@@ -122,8 +122,7 @@ func TestNoFile(t *testing.T) {
 }
 
 func TestConfigCheckJSON(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "bad.conf")
-	writeFile(t, name, "Spread_Segment 10.0.0.255 { a 10.0.0.1 }\nWidnow = 1\n")
+	name := testtext.TempFile(t, "bad.conf", "Spread_Segment 10.0.0.255 { a 10.0.0.1 }\nWidnow = 1\n")
 	code, out, _ := evensong("config", "check", "-o", "json", name)
 	if code == 0 {
 		t.Error("no error")

@@ -17,6 +17,7 @@ import (
 	"evensong/internal/cli/monitor"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testtext"
 )
 
 // An export that succeeds can be imported, wherever its output went. Each of these exports has notes and a summary.
@@ -60,8 +61,7 @@ func TestExportOutputs(t *testing.T) {
 		if (err == nil) != succeeds || strings.Contains(string(shown), "\u009b") {
 			t.Errorf("%s on a terminal: %v: %q", space, err, shown)
 		} else if succeeds {
-			file := filepath.Join(t.TempDir(), "out")
-			writeFile(t, file, string(shown))
+			file := testtext.TempFile(t, "out", string(shown))
 			wantRun(t, 0, "1 entry did not differ", "data", "import", file, "-s", address)
 		}
 	}

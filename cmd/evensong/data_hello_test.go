@@ -12,6 +12,7 @@ import (
 	"evensong/daemon"
 	"evensong/internal/proto/frame"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testport"
 )
 
 // Each command for data says so in its hello. Otherwise it would exempt its daemon from roll calls.
@@ -25,10 +26,7 @@ func TestDataCommandsSaySo(t *testing.T) {
 		"kv list @", "kv watch @ m", "locks @", "lock @ --break l", "elect @ --break l",
 		"data spaces @", "data export @ --all", "data import @ FILE", "data stores copies @ m 2",
 	} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := testport.Listen(t)
 		args := strings.Fields(line)
 		for i := range args {
 			args[i] = strings.NewReplacer("@", "--server="+l.Addr().String(), "FILE", file, "_", " ").Replace(args[i])

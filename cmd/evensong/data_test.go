@@ -13,6 +13,7 @@ import (
 	"evensong/internal/cli"
 	"evensong/internal/shared/backupfile"
 	"evensong/internal/testing/testdaemon"
+	"evensong/internal/testing/testtext"
 )
 
 // wantRun runs a command, and checks its status and a part of its texts.
@@ -58,7 +59,7 @@ func TestCheckDiskBackup(t *testing.T) {
 		"the file is empty":     "",
 		"the file is not from ": "hello\n",
 	} {
-		writeFile(t, file, content)
+		testtext.WriteFile(t, file, content)
 		code := cli.ExitFailure
 		if content == whole {
 			code = 0

@@ -57,11 +57,7 @@ func TestDocuments(t *testing.T) {
 	}
 	blocks := 0
 	for _, path := range documents {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		found, err := docscript.Blocks(data)
+		found, err := docscript.Blocks(testtext.ReadFile(t, path))
 		if err != nil {
 			t.Errorf("%s: %v", path, err)
 		}

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"io"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -19,6 +18,8 @@ import (
 	"evensong/internal/sim"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 )
 
 // TestMistyped: the errors about mistyped commands, flags and values. None needs a daemon.
@@ -181,11 +182,7 @@ func TestFloodLines(t *testing.T) {
 
 // TestDevPortTaken: the advice is below the reason.
 func TestDevPortTaken(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := testport.Listen(t)
 	t.Setenv(envRuntimeDir, testcluster.ShortDir(t))
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	code, _, stderr := evensong("dev", "--port", port, "--for", "1s")
@@ -231,11 +228,7 @@ func TestRuntimeDirTold(t *testing.T) {
 		_, texts[command], _ = evensong(append(strings.Fields(command), "--help")...)
 	}
 	for _, name := range []string{"configuration.md"} {
-		b, err := os.ReadFile(filepath.Join("../../docs", name))
-		if err != nil {
-			t.Fatal(err)
-		}
-		texts[name] = string(b)
+		texts[name] = string(testtext.ReadFile(t, filepath.Join("../../docs", name)))
 	}
 	for name, text := range texts {
 		want := truth

@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testrelease"
+	"evensong/internal/testing/testtext"
 )
 
 // removed has the deprecated parts of the previous release's surface that this source lacks. The changelog has an
@@ -40,11 +41,7 @@ func TestReleasedSurface(t *testing.T) {
 	if *record {
 		recordReleasedSurface(t, path)
 	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	released := sortedLines(renamed.Replace(string(text)))
+	released := sortedLines(renamed.Replace(string(testtext.ReadFile(t, path))))
 	today := sortedLines(strings.Join(surface(t, "../.."), "\n")) // the type of a field can have several lines
 	for _, line := range released {
 		if !has(today, line) && !slices.Contains(removed, line) {

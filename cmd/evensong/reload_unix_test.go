@@ -22,7 +22,7 @@ func TestHangupReloads(t *testing.T) {
 	dir := testcluster.ShortDir(t)
 	t.Chdir(dir)
 	write := func(more string) {
-		writeFile(t, "spread.conf", "Spread_Segment unicast { a 127.0.0.1 }\n"+more)
+		testtext.WriteFile(t, "spread.conf", "Spread_Segment unicast { a 127.0.0.1 }\n"+more)
 	}
 	write("")
 	var log testtext.Buffer

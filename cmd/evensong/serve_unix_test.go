@@ -71,7 +71,7 @@ func TestServiceManager(t *testing.T) {
 	hear := listenAsManager(t)
 	t.Setenv("WATCHDOG_USEC", "100000")
 	conf, log, moved := filepath.Join(dir, "spread.conf"), filepath.Join(dir, "daemon.log"), filepath.Join(dir, "old.log")
-	writeFile(t, conf, `Spread_Segment unicast { a 127.0.0.1 }
+	testtext.WriteFile(t, conf, `Spread_Segment unicast { a 127.0.0.1 }
 EventLogFile = "`+log+`"
 EventTimeStamp = "%Y"
 DebugFlags = { PRINT EXIT STATUS }
@@ -141,13 +141,9 @@ func TestDevIntoHead(t *testing.T) {
 // file and the reason for it.
 func TestServeRefused(t *testing.T) {
 	dir := t.TempDir()
-	taken, err := net.Listen("tcp4", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer taken.Close()
+	taken := testport.Listen(t)
 	conf, log := filepath.Join(dir, "spread.conf"), filepath.Join(dir, "daemon.log")
-	writeFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }\nEventLogFile = \""+log+"\"\n")
+	testtext.WriteFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }\nEventLogFile = \""+log+"\"\n")
 	code, _, stderr := evensong("serve", "-n", "a", "-c", conf, "--listen", taken.Addr().String(), "--unix-socket", "none", "--admin-socket", "none")
 	said, _ := os.ReadFile(log)
 	for _, want := range []string{`"configuration read","file":"` + conf + `","reason":"set with -c"`, `"the daemon could not start","reason":"cannot bind: `, "choose a different address with --listen"} {
@@ -244,7 +240,7 @@ func TestLoadingExtendsStart(t *testing.T) {
 	dir := testcluster.ShortDir(t)
 	hear := listenAsManager(t)
 	conf := filepath.Join(dir, "spread.conf")
-	writeFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }")
+	testtext.WriteFile(t, conf, "Spread_Segment unicast { a 127.0.0.1 }")
 	for _, want := range [][]string{{"READY=1", "STOPPING=1"}, {extendStart, "READY=1", "STOPPING=1"}} {
 		cancel, ended := serveInside(t, io.Discard, "-n", "a", "-c", conf, "--unix-socket", dir+"/s",
 			"--state-dir", dir)

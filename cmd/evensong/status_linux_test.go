@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +20,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -94,8 +94,7 @@ func TestLongNamesOnTerminal(t *testing.T) {
 func TestStatusCheck(t *testing.T) {
 	dir := testcluster.ShortDir(t)
 	t.Setenv(envRuntimeDir, dir)
-	token := filepath.Join(t.TempDir(), "token")
-	writeFile(t, token, strings.Repeat("0123456789abcdef", 2))
+	token := testtext.TempFile(t, "token", strings.Repeat("0123456789abcdef", 2))
 	address := func() string { return "127.0.0.1:" + strconv.Itoa(testport.Reserve(t)) }
 	peers := map[string]string{"a": address(), "b": address()}
 	serve := func(name string, more ...string) {

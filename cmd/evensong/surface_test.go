@@ -25,6 +25,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"evensong/internal/testing/testtext"
 )
 
 // surface lists everything that programs, scripts and files can depend on, a line each. It reads the source at root and
@@ -164,10 +166,7 @@ var directiveForms = map[string]string{
 
 // listDirectives lists the directives of the table of settings.
 func listDirectives(t *testing.T, root string, add func(string, ...any)) {
-	b, err := os.ReadFile(filepath.Join(root, "internal/server/config/settings.go"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := testtext.ReadFile(t, filepath.Join(root, "internal/server/config/settings.go"))
 	rx := regexp.MustCompile(`(?s)\n\t\{"[^"]*", "(\w*)",.*?` +
 		`(?: nil\}|func\(c \*Config\) field \{(?:\s+show := [^\n]*)?\s+return (\w+)([^\n]*))`)
 	for _, row := range rx.FindAllStringSubmatch(string(b), -1) {
@@ -185,10 +184,7 @@ func listDirectives(t *testing.T, root string, add func(string, ...any)) {
 func listSource(t *testing.T, root string, add func(string, ...any)) {
 	listDirectives(t, root, add)
 	for _, table := range surfaceTables {
-		b, err := os.ReadFile(filepath.Join(root, table.file))
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := testtext.ReadFile(t, filepath.Join(root, table.file))
 		rows := regexp.MustCompile(table.rx).FindAllSubmatch(b, -1)
 		if rows == nil {
 			t.Errorf("%s: nothing fits %s", table.file, table.rx)
@@ -304,7 +300,5 @@ func TestPrintSurface(t *testing.T) {
 	if file == "" {
 		t.Skip("set EVENSONG_SURFACE to a file")
 	}
-	if err := os.WriteFile(file, []byte(strings.Join(surface(t, "../.."), "\n")+"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, file, strings.Join(surface(t, "../.."), "\n")+"\n")
 }

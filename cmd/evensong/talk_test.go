@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testtext"
 )
 
 // TestGroupNames sends requests to two daemons, one of which does not answer.
@@ -24,7 +25,7 @@ func TestGroupNames(t *testing.T) {
 		w.Header().Set("Content-Type", "application/json")
 		w.Write([]byte(`{"total":2,"groups":[{"name":"news"},{"name":"chat"}]}`))
 	})
-	writeFile(t, filepath.Join(dir, "b-4803.admin"), "")
+	testtext.WriteFile(t, filepath.Join(dir, "b-4803.admin"), "")
 	if got := groupNames(context.Background(), dir); !slices.Equal(got, []string{"chat", "news"}) {
 		t.Errorf("%q", got)
 	}

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -28,7 +29,7 @@ func TestTLSFlags(t *testing.T) {
 	pair := ca.Sign(nil)
 	ca.Named("alice").Files(t, dir, "alice")
 	testcert.New(t).Named("mallory").Files(t, dir, "mallory")
-	writeFile(t, dir+"/text", "no PEM\n")
+	testtext.WriteFile(t, dir+"/text", "no PEM\n")
 	secure := &tls.Config{Certificates: []tls.Certificate{pair.TLS}, ClientCAs: ca.Pool, ClientAuth: tls.RequireAndVerifyClientCert}
 	addr := testdaemon.Listening(t, daemon.Config{
 		TLS: secure, TLSRequired: true, AccessRules: "allow open cert=alice\ndeny open",

@@ -8,7 +8,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"os/exec"
 	"strings"
 	"sync"
@@ -22,6 +21,7 @@ import (
 	"evensong/internal/cli/bench"
 	"evensong/internal/proto/frame"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -57,10 +57,7 @@ func TestParseSpuser(t *testing.T) {
 // refuseUser refuses one session, because its name is taken.
 func refuseUser(t *testing.T) string {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	ln := testport.Listen(t)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		nc, err := ln.Accept()

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -23,6 +22,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/yaml"
+
+	"evensong/internal/testing/testtext"
 )
 
 func check(t *testing.T, err error) {
@@ -34,9 +35,7 @@ func check(t *testing.T, err error) {
 
 func read(t *testing.T, path string) string {
 	t.Helper()
-	b, err := os.ReadFile(path)
-	check(t, err)
-	return string(b)
+	return string(testtext.ReadFile(t, path))
 }
 
 // manifest has the objects in deploy/kubernetes.

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 const (
@@ -23,25 +23,13 @@ const (
 	dashboardFile = "../../release/files/dashboard.json"
 )
 
-func readShipped(t *testing.T, path string) []byte {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return b
-}
-
 // promtool runs a command of Prometheus on a file. JSON is YAML, too.
 func promtool(t *testing.T, command string, content []byte) {
 	t.Helper()
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip("NOT RUN: needs promtool, from Debian's package prometheus")
 	}
-	path := filepath.Join(t.TempDir(), "file.yml")
-	if err := os.WriteFile(path, content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := testtext.TempFile(t, "file.yml", content)
 	if out, err := exec.Command("promtool", command, "rules", path).CombinedOutput(); err != nil {
 		t.Errorf("promtool %s rules: %v\n%s", command, err, out)
 	}
@@ -67,7 +55,7 @@ func TestShippedFilesNameRealMetrics(t *testing.T) {
 		known[m.name] = true
 	}
 	for _, path := range []string{alertsFile, dashboardFile} {
-		names := regexp.MustCompile(`evensong_\w+`).FindAllString(string(readShipped(t, path)), -1)
+		names := regexp.MustCompile(`evensong_\w+`).FindAllString(string(testtext.ReadFile(t, path)), -1)
 		if len(names) < 10 {
 			t.Errorf("%s names only %v", path, names)
 		}
@@ -111,7 +99,7 @@ var alertKinds = map[string][]api.Kind{
 func TestAlertsHaveTheWordsOfFindings(t *testing.T) {
 	rule := regexp.MustCompile(`(?s)^(\w+).*severity: (\w+).*summary: >-\n(.*?)(\n\n|$)`)
 	labels := regexp.MustCompile(`^{{ \$labels\.(instance|peer) }}: | \({{ \$labels.kind }}\)`)
-	for _, text := range strings.Split(string(readShipped(t, alertsFile)), "- alert: Evensong")[1:] {
+	for _, text := range strings.Split(string(testtext.ReadFile(t, alertsFile)), "- alert: Evensong")[1:] {
 		m := rule.FindStringSubmatch(text)
 		kinds, isListed := alertKinds[m[1]]
 		if !isListed {
@@ -144,7 +132,8 @@ func TestDashboardQueries(t *testing.T) {
 	var dashboard struct {
 		Panels []struct{ Targets []struct{ Expr string } }
 	}
-	if err := json.Unmarshal(readShipped(t, dashboardFile), &dashboard); err != nil || len(dashboard.Panels) == 0 {
+	err := json.Unmarshal(testtext.ReadFile(t, dashboardFile), &dashboard)
+	if err != nil || len(dashboard.Panels) == 0 {
 		t.Fatalf("no panels: %v", err)
 	}
 	var rules []object
@@ -248,7 +237,7 @@ func (s series) at(cluster, daemon string) (input []object) {
 // TestAlerts: each case raises its alert and no other. Two more clusters share the Prometheus and stay quiet: a healthy
 // one, and one without replicated data. So does a target of another program that is down.
 func TestAlerts(t *testing.T) {
-	rules := readShipped(t, alertsFile)
+	rules := testtext.ReadFile(t, alertsFile)
 	alerts := regexp.MustCompile(`alert: Evensong(\w+)`).FindAllSubmatch(rules, -1)
 	if n := strings.Count(string(rules), "summary:"); n != len(alerts) {
 		t.Errorf("%d alerts have %d summaries", len(alerts), n)

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/proto/datajson"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testtext"
 )
 
@@ -133,10 +134,7 @@ func newRig(t *testing.T, dangerous, tokens bool) *rig {
 		t.Fatal(err)
 	}
 	if tokens {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
+		l := testport.Listen(t)
 		r.tcp = l.Addr().String()
 		if err := r.server.Serve(l); err != nil {
 			t.Fatal(err)

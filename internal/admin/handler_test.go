@@ -19,6 +19,8 @@ import (
 
 	"evensong/internal/admin/api"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 )
 
 // TestDangerousCommands: the effect of each command, and the peers that may not use it. Each command has one line in
@@ -129,11 +131,7 @@ func TestTokens(t *testing.T) {
 			t.Errorf("%s without a token: %s, want %d", path, a.Status, want)
 		}
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := testport.Listen(t)
 	if err := NewServer(Config{}, &fake{}).Serve(l); err == nil {
 		t.Error("a server without tokens listens on TCP")
 	}
@@ -385,11 +383,7 @@ func TestClientErrors(t *testing.T) {
 	if err == nil || !strings.HasPrefix(err.Error(), "this daemon runs an older release") {
 		t.Errorf("an older daemon: %v", err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := testport.Listen(t)
 	go func() {
 		for {
 			nc, err := l.Accept()
@@ -409,14 +403,10 @@ func TestClientErrors(t *testing.T) {
 func TestSockets(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"b", "a/x", "a-1"} {
-		if err := os.WriteFile(SocketPath(dir, name, 4803), nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, SocketPath(dir, name, 4803), "")
 	}
 	for _, odd := range []string{"4803", "x.admin", "-1.admin", "a-x.admin"} {
-		if err := os.WriteFile(dir+"/"+odd, nil, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, dir+"/"+odd, "")
 	}
 	var got []string
 	for _, s := range Sockets(dir) {

@@ -5,7 +5,6 @@ package admin
 import (
 	"context"
 	"flag"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -14,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"evensong/internal/admin/api"
+	"evensong/internal/testing/testtext"
 )
 
 // metricsOf returns the output of /metrics.
@@ -103,7 +103,7 @@ var forDevelopers = regexp.MustCompile(`^evensong_(datagram_runs|datagrams_(sent
 // TestMetricsPage: the manual has the table of metrics from the code, and names no other metric.
 func TestMetricsPage(t *testing.T) {
 	const path, head = "../../docs/metrics.md", "\n| metric | meaning |\n| --- | --- |\n"
-	b := readShipped(t, path)
+	b := testtext.ReadFile(t, path)
 	before, behind, _ := strings.Cut(string(b), head)
 	_, behind, found := strings.Cut("\n"+behind, "\n\n")
 	if !found {
@@ -136,7 +136,5 @@ func TestMetricsPage(t *testing.T) {
 	if !*update {
 		t.Fatal("the table of docs/metrics.md is not that of metrics.go; renew it: go test ./internal/admin -run TestMetricsPage -update")
 	}
-	if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, path, page)
 }

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // TestDirOfDaemonUser: only the owner of the system's directory looks for sockets there. Other users learn who the
@@ -37,10 +39,7 @@ func TestDirOfDaemonUser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	program, err := os.ReadFile(self) // the test itself is in a directory of root
-	if err != nil {
-		t.Fatal(err)
-	}
+	program := testtext.ReadFile(t, self) // the test itself is in a directory of root
 	for _, err := range []error{os.Chmod(base, 0o755), os.Mkdir(system, 0o700), os.Chown(system, 65534, 65534), os.WriteFile(copied, program, 0o755)} {
 		if err != nil {
 			t.Fatal(err)

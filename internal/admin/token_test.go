@@ -3,20 +3,16 @@
 package admin
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 const hexToken = "7b1e0c94a5d2f863aa51"
 
 func tokenFile(t *testing.T, text string) string {
-	path := filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return testtext.TempFile(t, "tokens", text)
 }
 
 // tokensOf returns the tokens of a file with this text.

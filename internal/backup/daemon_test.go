@@ -21,6 +21,7 @@ import (
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrig"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -109,9 +110,7 @@ func TestDamagedDirectory(t *testing.T) {
 	}
 	content := must(os.ReadFile(files[0]))(t)
 	copy(content[len(content)/2:], "damaged")
-	if err := os.WriteFile(files[0], content, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, files[0], content)
 	if _, err := OpenDirectory(dir, false); status(err) != cli.ExitFailure || !strings.Contains(err.Error(), "add --stale") {
 		t.Errorf("%v", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 // TestScripts runs the schedules of testdata/scripts. Those named p.. are the pitfalls of docs/protocol/rules.md,
@@ -23,12 +24,9 @@ func TestScripts(t *testing.T) {
 			isLarge := strings.Contains(file, "timeout-by-size") || strings.Contains(file, "many-start-together")
 			testlong.Case(t, isLarge, "a long simulation")
 			t.Parallel()
-			text, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			text := testtext.ReadFile(t, file)
 			var log strings.Builder
-			err = RunScript(string(text), &log)
+			err := RunScript(string(text), &log)
 			if err != nil {
 				t.Errorf("%s: %v", file, err)
 				name := filepath.Join(t.ArtifactDir(), "events.txt")

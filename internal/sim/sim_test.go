@@ -16,6 +16,7 @@ import (
 
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
+	"evensong/internal/testing/testtext"
 )
 
 // failed reports a failed run with the line that repeats it, and keeps its history.
@@ -182,11 +183,7 @@ func TestSeeds(t *testing.T) {
 		seed    uint64
 	}
 	var old []schedule
-	text, err := os.ReadFile("testdata/seeds/seeds.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(string(testtext.ReadFile(t, "testdata/seeds/seeds.txt"))) {
 		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
 			continue
 		}

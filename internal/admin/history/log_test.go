@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"evensong/internal/testing/testtext"
 )
 
 // texts are the events that a query finds.
@@ -138,9 +140,7 @@ func TestClockSetBack(t *testing.T) {
 func TestOtherFormat(t *testing.T) {
 	path := filepath.Join(t.TempDir(), FileName)
 	const other = "evensong events 2\nsomething\n"
-	if err := os.WriteFile(path, []byte(other), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, path, other)
 	record(path, &Event{Kind: Start})
 	if b, err := os.ReadFile(path); string(b) != other || err != nil {
 		t.Errorf("%q, %v", b, err)

@@ -18,6 +18,7 @@ import (
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
 	"evensong/internal/server/wal"
+	"evensong/internal/testing/testtext"
 )
 
 func TestDropped(t *testing.T) {
@@ -47,9 +48,7 @@ func TestDropped(t *testing.T) {
 	log.Close()
 	shorten := func(name string) {
 		b, _ := os.ReadFile(filepath.Join(dir, name))
-		if err := os.WriteFile(filepath.Join(dir, name), b[:len(b)-1], 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, filepath.Join(dir, name), b[:len(b)-1])
 	}
 	shorten("log-0000000000000001")
 

@@ -20,11 +20,7 @@ func TestEtcdPorts(t *testing.T) {
 		p.Close()
 	}
 	defer func() { setup.ServeEtcd = nil }()
-	etcd, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer etcd.Close()
+	etcd := testport.Listen(t)
 	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t)}
 	o.EtcdPort = etcd.Addr().(*net.TCPAddr).Port
 	c, err := start(o)

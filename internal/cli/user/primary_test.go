@@ -5,21 +5,17 @@ package user
 import (
 	"encoding/binary"
 	"io"
-	"net"
 	"strings"
 	"testing"
 
 	"evensong/internal/cli"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
 // A command that prints events asks whether its daemon is primary.
 func TestWatchAsksForPrimary(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
+	ln := testport.Listen(t)
 	hellos := make(chan string, 1)
 	go func() {
 		defer close(hellos)
@@ -42,7 +38,7 @@ func TestWatchAsksForPrimary(t *testing.T) {
 		_, _ = c.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(said))), "\x42\x00\x00\x00"+said...))
 		c.Close()
 	}()
-	_, err = watch(t.Context(), &cli.Options{Address: "evensong://" + ln.Addr().String()})
+	_, err := watch(t.Context(), &cli.Options{Address: "evensong://" + ln.Addr().String()})
 	if err == nil || !strings.Contains(err.Error(), "no") {
 		t.Errorf("error %v", err)
 	}

@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +14,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/cli"
+	"evensong/internal/testing/testport"
 )
 
 func TestWhy(t *testing.T) {
@@ -106,11 +106,7 @@ func TestJSON(t *testing.T) {
 
 // TestSubscribeLate: a time that is over before there is a session is over all the same.
 func TestSubscribeLate(t *testing.T) {
-	ln, err := net.Listen("tcp", "127.0.0.1:0") // and no program accepts
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ln.Close()
+	ln := testport.Listen(t) // and no program accepts
 	s := Subscription{Options: cli.Options{Address: ln.Addr().String()}, Groups: []string{"g"}, Count: 2, For: time.Millisecond}
 	if err := Subscribe(t.Context(), s, io.Discard); err == nil || err.Error() != "0 messages arrived within 1ms, expected 2; the command could not connect to a daemon" {
 		t.Errorf("with a count: %v", err)

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"flag"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -15,6 +14,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testtext"
 )
 
 var update = flag.Bool("update", false, "rewrite the expectations in testdata")
@@ -228,10 +228,7 @@ func TestScripts(t *testing.T) {
 			continue
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
-			b, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			b := testtext.ReadFile(t, file)
 			s := &script{t: t, m: machine(t, Config{Private: full("a")})}
 			for line := range strings.Lines(string(b)) {
 				line = strings.TrimRight(line, "\n")
@@ -253,15 +250,10 @@ func TestScripts(t *testing.T) {
 func golden(t *testing.T, file, got string) {
 	t.Helper()
 	if *update {
-		if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, file, got)
 		return
 	}
-	b, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := testtext.ReadFile(t, file)
 	gotLines, wantLines := strings.Split(got, "\n"), strings.Split(string(b), "\n")
 	for i := range max(len(gotLines), len(wantLines)) {
 		if i >= len(gotLines) || i >= len(wantLines) || gotLines[i] != wantLines[i] {

@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"evensong/internal/proto/evs"
+	"evensong/internal/testing/testtext"
 )
 
 var update = flag.Bool("update", false, "write testdata/native.txt anew")
@@ -241,9 +242,7 @@ func TestNativeGolden(t *testing.T) {
 		for _, c := range nativeCases() {
 			fmt.Fprintf(&out, "%s: %x\n", c.name, c.bytes)
 		}
-		if err := os.WriteFile(file, []byte(out.String()), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, file, out.String())
 	}
 	f, err := os.Open(file)
 	if err != nil {

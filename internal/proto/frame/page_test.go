@@ -4,20 +4,18 @@ package frame
 
 import (
 	"encoding/hex"
-	"os"
 	"regexp"
 	"strconv"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // TestExamplesOfThePage reads the messages that docs/wire/client-protocol.md shows as bytes: hexadecimal digits,
 // "text", 00×N.
 func TestExamplesOfThePage(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/wire/client-protocol.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testtext.ReadFile(t, "../../../docs/wire/client-protocol.md")
 	token := regexp.MustCompile(`"([^"]*)"|00×(\d+)|([0-9a-f]+)`)
 	views, messages := 0, 0
 	for _, m := range regexp.MustCompile("(?s)```text\n([0-9a-f]{8} .*?)```").FindAllSubmatch(page, -1) {

@@ -5,10 +5,11 @@ package shares
 import (
 	"fmt"
 	"math"
-	"os"
 	"regexp"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // rows has the first cell of each share's row in the manual.
@@ -58,14 +59,8 @@ func (s Share) cell() string {
 }
 
 func TestManualHasTheTable(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/protocol/memory.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	source, err := os.ReadFile("shares.go")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testtext.ReadFile(t, "../../../docs/protocol/memory.md")
+	source := testtext.ReadFile(t, "shares.go")
 	for use, s := range rows {
 		want := fmt.Sprintf("\n| %s | %s |", use, s.cell())
 		if !strings.Contains(string(page), want) {

@@ -3,27 +3,22 @@
 package config
 
 import (
-	"os"
 	"regexp"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // TestReferenceIsComplete: the reference page has the table of all settings, which -update writes. It names the default
 // files, and has an example without problems.
 func TestReferenceIsComplete(t *testing.T) {
 	const path = "../../../docs/configuration.md"
-	data, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	page := string(data)
+	page := string(testtext.ReadFile(t, path))
 	if *rewrite {
 		table := regexp.MustCompile(`(?m)^\| directive, flag(.*\n\|)*.*\n`)
 		page = table.ReplaceAllLiteralString(page, Table())
-		if err := os.WriteFile(path, []byte(page), 0o644); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, path, page)
 	}
 	if !strings.Contains(page, "\n"+Table()+"\n") {
 		t.Error("the table of settings is not that of the program: go test ./internal/server/config -run TestReferenceIsComplete -update")

@@ -5,11 +5,12 @@ package config
 import (
 	"errors"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"evensong/internal/testing/testtext"
 )
 
 // FuzzParse: no text makes the parser panic or hang, and each problem refers to a place in the text. A file without
@@ -17,10 +18,7 @@ import (
 func FuzzParse(f *testing.F) {
 	files, _ := filepath.Glob("testdata/*/*.conf")
 	for _, name := range files {
-		data, err := os.ReadFile(name)
-		if err != nil {
-			f.Fatal(err)
-		}
+		data := testtext.ReadFile(f, name)
 		f.Add(data)
 	}
 	f.Add([]byte("Spread_Segment 10.0.0.255 { a 10.0.0.1 { C D M 1.1.1.1 } b=c } Window=1 DebugFlags={!ALL PRINT}RouteMatrix{{}}"))

@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"evensong/internal/testing/testtext"
 )
 
 var rewrite = flag.Bool("update", false, "rewrite the golden files")
@@ -28,10 +30,7 @@ func TestGolden(t *testing.T) {
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
-			data, err := os.ReadFile(file)
-			if err != nil {
-				t.Fatal(err)
-			}
+			data := testtext.ReadFile(t, file)
 			c, err := Parse(filepath.Base(file), data)
 			var got bytes.Buffer
 			if err := NewReport(&c, err).WriteText(&got, TextOptions{Origin: true}); err != nil {
@@ -43,10 +42,7 @@ func TestGolden(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			want, err := os.ReadFile(golden)
-			if err != nil {
-				t.Fatal(err)
-			}
+			want := testtext.ReadFile(t, golden)
 			if diff := cmp.Diff(string(bytes.ReplaceAll(want, []byte("\r\n"), []byte("\n"))), got.String()); diff != "" {
 				t.Errorf("%s (-want +got):\n%s", golden, diff)
 			}
@@ -367,11 +363,8 @@ func TestLimits(t *testing.T) {
 // TestAnotherFile: a file that is not a spread.conf gets one question, not hundreds of errors. Warnings do not count,
 // however many there are.
 func TestAnotherFile(t *testing.T) {
-	page, err := os.ReadFile("../../../README.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, err = Parse("README.md", page)
+	page := testtext.ReadFile(t, "../../../README.md")
+	_, err := Parse("README.md", page)
 	problems, _ := errors.AsType[Problems](err)
 	if problems.Errors() != maxErrors || len(problems) > maxErrors+5 || !strings.Contains(problems[len(problems)-1].String(), "check that this is a spread.conf") {
 		t.Errorf("%d problems:\n%v", len(problems), err)

@@ -5,13 +5,13 @@ package config
 import (
 	"fmt"
 	"net/netip"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
 	"evensong/internal/proto/access"
+	"evensong/internal/testing/testtext"
 )
 
 // TestRules: what rules mean, in a block and in a file of their own.
@@ -229,10 +229,7 @@ func FuzzRules(f *testing.F) {
 
 // TestAccessPage: every example on the page for operators is accepted without a warning.
 func TestAccessPage(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testtext.ReadFile(t, "../../../docs/security.md")
 	here, _ := inDir(t)
 	write(t, filepath.Join(here, "spread.access_ip"), "local\n")
 	write(t, filepath.Join(here, "spread.access_pword"), "a:$2b$05$abcdefghijklmnopqrstuuDk3grtahsgrDuEx7//9UhN5fy6aYzUW\n")

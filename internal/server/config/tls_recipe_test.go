@@ -7,11 +7,12 @@ package config
 import (
 	"crypto/x509"
 	"fmt"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testtext"
 )
 
 // libreSSL gives openssl the defaults of macOS: explicit curve parameters, SHA-1, and no extensions.
@@ -35,10 +36,7 @@ func certificateRecipe(t *testing.T) string {
 	if err != nil {
 		t.Skip("needs openssl")
 	}
-	page, err := os.ReadFile("../../../docs/security.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testtext.ReadFile(t, "../../../docs/security.md")
 	_, recipe, _ := strings.Cut(string(page), "## TLS for clients")
 	_, recipe, _ = strings.Cut(recipe, "```sh\n")
 	recipe, _, _ = strings.Cut(recipe, "```")

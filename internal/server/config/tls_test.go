@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testtext"
 )
 
 // TestLoadTLS: the error for a mistake in the TLS files names the file and the remedy. A certificate that clients would
@@ -114,10 +115,7 @@ func TestLoadTLS(t *testing.T) {
 		t.Errorf("another certificate, the same text %q", b.Text)
 	}
 	leaf := load(mine).Text
-	good, err := os.ReadFile("good.crt")
-	if err != nil {
-		t.Fatal(err)
-	}
+	good := testtext.ReadFile(t, "good.crt")
 	write(t, "good.crt", string(good)+string(ca.PEM))
 	if b := load(mine); b.Text == leaf || !strings.Contains(b.Text, ", 1 intermediate certificate, SHA-256 ") {
 		t.Errorf("a certificate more behind the same one, the text %q", b.Text)

@@ -3,7 +3,6 @@
 package control
 
 import (
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/session"
 	"evensong/internal/server/seal"
+	"evensong/internal/testing/testtext"
 )
 
 // TestReasonsAreDocumented: the reasons that the log, a status and the metrics give are those in the tables of the
@@ -56,10 +56,7 @@ func TestReasonsAreDocumented(t *testing.T) {
 // firstColumn is the code in the first column of the tables below a heading.
 func firstColumn(t *testing.T, page, heading string) (code []string) {
 	t.Helper()
-	b, err := os.ReadFile("../../../docs/" + page)
-	if err != nil {
-		t.Fatal(err)
-	}
+	b := testtext.ReadFile(t, "../../../docs/"+page)
 	_, section, found := strings.Cut(string(b), "\n"+heading+"\n")
 	if !found {
 		t.Fatalf("docs/%s has no heading %q", page, heading)

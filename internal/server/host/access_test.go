@@ -125,16 +125,7 @@ func dial(t *testing.T, addr string, opts ...client.Option) (*client.Conn, error
 
 func file(t *testing.T, text string) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "file")
-	writeFile(t, path, text)
-	return path
-}
-
-func writeFile(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	return testtext.TempFile(t, "file", text)
 }
 
 // TestMethodsEndToEnd: our client logs in at a real daemon by each method, or does not.

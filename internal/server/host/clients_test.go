@@ -59,7 +59,7 @@ func TestUsualSockets(t *testing.T) {
 	}
 	dir := testcluster.ShortDir(t)
 	file := filepath.Join(dir, "file")
-	writeFile(t, file, "")
+	testtext.WriteFile(t, file, "")
 	var log *testtext.Buffer
 	start := func(usual ...string) (*setup.Daemon, error) {
 		log = &testtext.Buffer{}

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -362,10 +363,7 @@ func awaitGate(t *testing.T, ep, other int) {
 	t.Helper()
 	gated := regexp.MustCompile(fmt.Sprintf(`(?m)^tfd: +%d events: +([0-9a-f]+) `, other))
 	testwait.Until(t, func() bool {
-		info, err := os.ReadFile(fmt.Sprintf("/proc/self/fdinfo/%d", ep))
-		if err != nil {
-			t.Fatal(err)
-		}
+		info := testtext.ReadFile(t, fmt.Sprintf("/proc/self/fdinfo/%d", ep))
 		if !bytes.Contains(info, []byte("tfd:")) {
 			t.Skip("this kernel does not tell what an epoll waits for")
 		}

@@ -36,6 +36,7 @@ import (
 	"evensong/internal/server/transport"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -1020,9 +1021,7 @@ func TestUnixSocketFile(t *testing.T) {
 
 		// The host does not remove another program's file at the socket's path.
 		os.Remove(path)
-		if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, path, "precious")
 		h.Close()
 		if b, err := os.ReadFile(path); string(b) != "precious" {
 			t.Errorf("the file was touched: %q, %v", b, err)

@@ -8,6 +8,8 @@ import (
 	"net"
 	"net/netip"
 	"testing"
+
+	"evensong/internal/testing/testport"
 )
 
 // TestResetClientKeepsItsAddress: a client can reset its connection on the way from the shared port to the loop. Its
@@ -15,11 +17,7 @@ import (
 func TestResetClientKeepsItsAddress(t *testing.T) {
 	m := &echo{}
 	h := start(t, local(LoopAuto), m)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := testport.Listen(t)
 	near, err := net.DialTCP("tcp", nil, l.Addr().(*net.TCPAddr))
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -86,7 +87,7 @@ func startChanged(t *testing.T, name, text string, change func(*setup.Config), w
 	return f
 }
 
-func (f *filed) write(text string) { writeFile(f.t, f.path, text) }
+func (f *filed) write(text string) { testtext.WriteFile(f.t, f.path, text) }
 
 // look reads something of the machine.
 func (f *filed) look(read func(m *node.Machine)) {
@@ -337,7 +338,7 @@ func TestReloadOfAccessFilesKeepsWindows(t *testing.T) {
 			t.Errorf("windows %v after a reload that changes nothing", w)
 		}
 	}
-	writeFile(t, networks, "local\n10.0.0.1\n")
+	testtext.WriteFile(t, networks, "local\n10.0.0.1\n")
 	if r, err := f.host.Reload(t.Context()); err != nil || len(r.Changed) != 1 || r.Changed[0] != "AccessIPFile: entries of "+networks {
 		t.Errorf("other networks: %+v, %v", r, err)
 	}

@@ -18,6 +18,7 @@ import (
 	"evensong/internal/server/seal"
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -116,7 +117,7 @@ func TestSealedCluster(t *testing.T) {
 		{secretB + "\n" + secretA + "\n", "encrypts with " + keyID(t, secretB) + ", also decrypts with " + keyID(t, secretA)},
 		{secretB + "\n", "encrypts with " + keyID(t, secretB)},
 	} {
-		writeFile(t, keys, step.file)
+		testtext.WriteFile(t, keys, step.file)
 		for _, d := range ds {
 			r, err := d.host.Reload(t.Context())
 			if err != nil || len(r.Changed) != 1 || len(r.Restart) != 0 || r.Changed[0] != "cluster key: the daemon now "+step.says {
@@ -126,14 +127,14 @@ func TestSealedCluster(t *testing.T) {
 		}
 	}
 	for what, bad := range map[string]string{"nothing": "# nothing\n", "no key": "secret\n", "a key twice": secretB + "\n" + secretB + "\n"} {
-		writeFile(t, keys, bad)
+		testtext.WriteFile(t, keys, bad)
 		for _, d := range ds {
 			if r, err := d.host.Reload(t.Context()); !errors.Is(err, setup.ErrReload) || !strings.Contains(err.Error(), keys) || strings.Contains(err.Error(), secretB) {
 				t.Errorf("%s: %+v, %v", what, r, err)
 			}
 		}
 	}
-	writeFile(t, keys, secretB+"\n")
+	testtext.WriteFile(t, keys, secretB+"\n")
 	if runtime.GOOS != "windows" {
 		os.Chmod(keys, 0o644) // 0640 is safe if root owns the file
 		if _, err := ds[0].host.Reload(t.Context()); !errors.Is(err, setup.ErrReload) || !strings.Contains(err.Error(), "other users can read") {

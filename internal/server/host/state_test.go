@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/statedir"
+	"evensong/internal/testing/testtext"
 )
 
 func TestStableStorage(t *testing.T) {
@@ -63,12 +64,8 @@ func TestStableStorage(t *testing.T) {
 
 func TestStoredNumberComesBack(t *testing.T) {
 	dir := t.TempDir()
-	if err := os.WriteFile(filepath.Join(dir, statedir.RingFile), ringFileWith(t, 41), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dir, "ring.tmp123"), []byte("torn"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, filepath.Join(dir, statedir.RingFile), ringFileWith(t, 41))
+	testtext.WriteFile(t, filepath.Join(dir, "ring.tmp123"), "torn")
 	var boot Boot
 	h, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, func(b Boot) (Machine, error) {
 		boot = b
@@ -103,9 +100,7 @@ func TestStateDirectoryMade(t *testing.T) {
 func TestNewerRingFileStopsStart(t *testing.T) {
 	dir := t.TempDir()
 	newer := []byte("evensong ring 2 5 crc32c 00000000\n")
-	if err := os.WriteFile(filepath.Join(dir, statedir.RingFile), newer, 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, filepath.Join(dir, statedir.RingFile), newer)
 	_, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, buildEcho)
 	if err == nil || strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "newer release") {
 		t.Errorf("start over a newer file: %v", err)
@@ -122,9 +117,6 @@ func ringFileWith(t *testing.T, seq uint64) []byte {
 	}
 	defer dir.Abandon()
 	dir.RestoreRing(replica.RingNumbers{Highest: seq})
-	content, err := os.ReadFile(filepath.Join(path, statedir.RingFile))
-	if err != nil {
-		t.Fatal(err)
-	}
+	content := testtext.ReadFile(t, filepath.Join(path, statedir.RingFile))
 	return content
 }

@@ -23,6 +23,7 @@ import (
 	"evensong/internal/server/setup"
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -248,7 +249,7 @@ func TestReloadOfTLS(t *testing.T) {
 	shown("the start", &api.TLSState{ClientCertificates: "none", Certificate: localhost, Expires: first.TLS.Leaf.NotAfter})
 	reload("the same", "", "")
 
-	writeFile(t, key, "no key")
+	testtext.WriteFile(t, key, "no key")
 	f.write(with + "Window = 100\n")
 	reload("a bad key", "", "daemon.key: error: failed to find any PEM data in key input")
 	if err := try(ca.Pool); err != nil {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -34,11 +35,7 @@ func forEachTLS(t *testing.T, f func(t *testing.T, cfg Config, client *tls.Confi
 // unencrypted alert. The log explains it.
 func TestTLSAlertInTheClear(t *testing.T) {
 	config := &tls.Config{Certificates: []tls.Certificate{testcert.New(t).Sign(nil).TLS}}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
+	l := testport.Listen(t)
 	theirs, err := net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"evensong/internal/server/config"
+	"evensong/internal/testing/testtext"
 )
 
 func opened(t *testing.T, cfg config.Log) (*Log, *bytes.Buffer) {
@@ -365,11 +366,7 @@ func TestTypesAreThoseOfTheFile(t *testing.T) {
 // TestTypesAreDocumented: the table of the manual has all types and no other, and the daemon writes the lines that it
 // names.
 func TestTypesAreDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/metrics.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## Log\n")
+	_, section, _ := strings.Cut(string(testtext.ReadFile(t, "../../../docs/metrics.md")), "\n## Log\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	texts := spoken(t, loggingPackages...)
 	types := map[string]bool{Protocol: true}

@@ -6,21 +6,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/goruntime"
 	"evensong/internal/server/host"
+	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 )
 
 // etcdConfig returns the configuration of a file in which "; " ends a line.
 func etcdConfig(t testing.TB, text string) *config.Config {
 	t.Helper()
-	users := filepath.Join(t.TempDir(), "users")
-	writeFile(t, users, "alice:abJnggxhB/yWI\n")
+	users := testtext.TempFile(t, "users", "alice:abJnggxhB/yWI\n")
 	c, err := config.Parse("f", []byte(strings.NewReplacer("; ", "\n", "USERS", users).Replace(text)+"\n"))
 	if err == nil {
 		c.Access, err = config.LoadAccess(&c)
@@ -84,11 +83,7 @@ func TestEtcdGuarded(t *testing.T) {
 func TestEtcdPortInUse(t *testing.T) {
 	ServeEtcd = func(context.Context, *EtcdPort) {}
 	defer func() { ServeEtcd = nil }()
-	etcd, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer etcd.Close()
+	etcd := testport.Listen(t)
 	c := Loopback("", []uint16{0}, func(int) string { return "a" })
 	c.Local.Listen, c.Local.UnixSockets, c.Etcd.Listen = []string{}, []string{}, etcd.Addr().String()
 	h, build, err := Assemble(&c, 0, nil)

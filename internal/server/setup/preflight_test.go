@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testtext"
 )
 
 func TestPreflightReadsAdminCertificate(t *testing.T) {
@@ -19,7 +20,7 @@ func TestPreflightReadsAdminCertificate(t *testing.T) {
 	if strings.Contains(problems, "AdminKey") {
 		t.Errorf("with a whole key: %s", problems)
 	}
-	writeFile(t, c.Admin.KeyFile, string(pair.Key[:len(pair.Key)/2]))
+	testtext.WriteFile(t, c.Admin.KeyFile, string(pair.Key[:len(pair.Key)/2]))
 	problems = fmt.Sprint(Preflight(c, 0))
 	if !strings.Contains(problems, "admin.key:1: this block is damaged or incomplete") {
 		t.Errorf("with half a key: %s", problems)

@@ -10,13 +10,14 @@ import (
 	"testing/synctest"
 
 	"evensong/internal/server/config"
+	"evensong/internal/testing/testtext"
 )
 
 // readFile returns a function that reads a configuration, and the files that it names. "; " ends a line.
 func readFile(t *testing.T, text string) func() config.Config {
 	t.Helper()
 	path := t.TempDir() + "/conf"
-	writeFile(t, path, strings.ReplaceAll(text, "; ", "\n"))
+	testtext.WriteFile(t, path, strings.ReplaceAll(text, "; ", "\n"))
 	return func() config.Config {
 		c, err := config.Read(path, nil, func(string) (string, bool) { return "", false }, os.Hostname)
 		if err != nil {
@@ -35,14 +36,6 @@ func parse(t testing.TB, text string) *config.Config {
 	return &c
 }
 
-func writeFile(t testing.TB, path, text string) {
-	t.Helper()
-	err := os.WriteFile(path, []byte(text), 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
 // A reload refuses an empty file of rules, unless the policy then keeps all clients out.
 func TestEmptyRulesFile(t *testing.T) {
 	t.Chdir(t.TempDir())
@@ -50,11 +43,11 @@ func TestEmptyRulesFile(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			read := readFile(t,
 				"Spread_Segment unicast { a 10.0.0.1 }; AccessRulesFile = rules; AccessControlPolicy = "+policy)
-			writeFile(t, "rules", "allow read space=main\n")
+			testtext.WriteFile(t, "rules", "allow read space=main\n")
 			d := newSite(t).start("a", "10.0.0.1", read)
 			reread := d.now.Rereader(nil, func(string) (string, bool) { return "", false }, os.Hostname)
 			for _, empty := range []string{"", "# generated\n"} {
-				writeFile(t, "rules", empty)
+				testtext.WriteFile(t, "rules", empty)
 				_, err := d.reload(t.Context(), func(context.Context) (config.Config, error) { return reread() })
 				rules := d.parts.node.Session.Rules
 				isRefused := err != nil && strings.Contains(err.Error(), "has no access rules")

@@ -15,6 +15,7 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/testing/testcert"
+	"evensong/internal/testing/testtext"
 )
 
 // All watched files share these rules: a refused content is tried at each tick, and only a new reason is reported.
@@ -46,7 +47,7 @@ func TestWatchRetriesUntilInForce(t *testing.T) {
 		{"a", "", 6, false, true},
 		{"a", "", 7, false, false}, // the previous files have returned
 	} {
-		writeFile(t, path, step.content)
+		testtext.WriteFile(t, path, step.content)
 		outcome = nil
 		if step.failure != "" {
 			outcome = errors.New(step.failure)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"evensong/internal/server/config"
+	"evensong/internal/testing/testtext"
 )
 
 func TestFindRights(t *testing.T) {
@@ -100,9 +101,7 @@ func TestTakeRights(t *testing.T) {
 		os.WriteFile(filepath.Join(dir, "run", "of-root"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.WriteFile(filepath.Join(state, "number"), []byte("1"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, filepath.Join(state, "number"), "1")
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

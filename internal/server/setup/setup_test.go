@@ -25,6 +25,7 @@ import (
 	"evensong/internal/server/control"
 	"evensong/internal/server/host"
 	"evensong/internal/server/transport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -162,7 +163,7 @@ func TestAdminErrors(t *testing.T) {
 	if err := os.WriteFile(token, []byte("0123456789abcdef"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	writeFile(t, dir+"/file", "")
+	testtext.WriteFile(t, dir+"/file", "")
 	for name, row := range map[string]struct {
 		admin control.Config
 		want  error

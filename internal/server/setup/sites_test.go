@@ -5,12 +5,12 @@ package setup
 import (
 	"fmt"
 	"log/slog"
-	"os"
 	"strings"
 	"testing"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/transport"
+	"evensong/internal/testing/testtext"
 )
 
 // sitesFile returns a configuration with one segment for each address.
@@ -39,10 +39,7 @@ func TestWindowsIgnoreAddresses(t *testing.T) {
 // The packages and the manual permit the send buffer, and twice the receive buffer.
 func TestSysctlPermitsWideBuffer(t *testing.T) {
 	for _, file := range []string{"release/files/sysctl.conf", "docs/install.md"} {
-		b, err := os.ReadFile("../../../" + file)
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := testtext.ReadFile(t, "../../../"+file)
 		for _, want := range []string{
 			fmt.Sprint("net.core.rmem_max=", 2*transport.DefaultBufferBytes),
 			fmt.Sprint("net.core.wmem_max=", transport.Config{}.WantedSendBuffer()),

@@ -3,11 +3,11 @@
 package statedir
 
 import (
-	"os"
 	"path/filepath"
 	"testing"
 
 	"evensong/internal/testing/testrelease"
+	"evensong/internal/testing/testtext"
 )
 
 // A daemon continues with the ring number that release 0.0.1 has stored. After a downgrade, that release continues
@@ -27,10 +27,7 @@ func TestJumpAsReleased(t *testing.T) {
 	const want = 123456
 	dir := t.TempDir()
 	released := testrelease.Frozen(t, testrelease.WithTCP, JumpFile, encodeJump(want))
-	err := os.WriteFile(filepath.Join(dir, JumpFile), released, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, filepath.Join(dir, JumpFile), released)
 	got, err := readJump(dir)
 	if err != nil || got != want {
 		t.Errorf("FROZEN: the jump is %d, want %d: %v", got, want, err)

@@ -13,6 +13,7 @@ import (
 
 	"evensong/internal/proto/replica"
 	"evensong/internal/proto/update"
+	"evensong/internal/testing/testtext"
 )
 
 // written is a folder with a log of eleven entries, one for each record, in segments of three records.
@@ -237,7 +238,5 @@ func cut(t *testing.T, dir Folder, file, n int) {
 func edit(t *testing.T, dir Folder, file int, f func([]byte) []byte) {
 	t.Helper()
 	path := dir.path(names(t, dir)[file])
-	b, err := os.ReadFile(path)
-	must(t, err)
-	must(t, os.WriteFile(path, f(b), 0o600))
+	must(t, os.WriteFile(path, f(testtext.ReadFile(t, path)), 0o600))
 }

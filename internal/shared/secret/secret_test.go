@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // TestModes reads each file directly, and through the two symbolic links of a Secret volume of Kubernetes.
@@ -47,10 +49,7 @@ func TestModes(t *testing.T) {
 }
 
 func TestLargeFileIsNotCut(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "tokens")
-	if err := os.WriteFile(path, make([]byte, maxSize+1), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := testtext.TempFile(t, "tokens", make([]byte, maxSize+1))
 	if _, err := Read(path); err == nil || !strings.Contains(err.Error(), "larger than") {
 		t.Error(err)
 	}

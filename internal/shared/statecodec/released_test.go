@@ -6,10 +6,11 @@ import (
 	"bytes"
 	"encoding/json"
 	"math"
-	"os"
 	"reflect"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testtext"
 )
 
 // A releasedState needs each kind of record and of edit. Its map has one entry, so that its table is deterministic.
@@ -47,12 +48,9 @@ func releasedStates() map[string]*releasedState {
 
 // The side table is frozen: this source reads and writes the snapshots of release 0.5.0. Never change the file.
 func TestTablesAsReleased(t *testing.T) {
-	text, err := os.ReadFile("testdata/139d1700.json")
-	if err != nil {
-		t.Fatal(err)
-	}
+	text := testtext.ReadFile(t, "testdata/139d1700.json")
 	var recorded map[string]Snapshot
-	err = json.Unmarshal(text, &recorded)
+	err := json.Unmarshal(text, &recorded)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/replicated"
 )
 
@@ -34,9 +35,7 @@ type prometheus struct {
 func (p *prometheus) write(name string, content []byte) string {
 	p.t.Helper()
 	path := filepath.Join(p.dir, name)
-	if err := os.WriteFile(path, content, 0o600); err != nil {
-		p.t.Fatal(err)
-	}
+	testtext.WriteFile(p.t, path, content)
 	return path
 }
 

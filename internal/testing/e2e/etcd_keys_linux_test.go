@@ -6,13 +6,13 @@ import (
 	"bytes"
 	"encoding/base64"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/internal/proto/data"
+	"evensong/internal/testing/testtext"
 )
 
 // TestKeysOfEtcd: daemons without the port take etcd's keys by an import. Commands show them;
@@ -31,9 +31,7 @@ func TestKeysOfEtcd(t *testing.T) {
 		key + fmt.Sprintf(`"key":"large","bytes":%q}`, ff(data.MaxStoreValue)),
 		key + fmt.Sprintf(`"key_bytes":%q,"text":"long"}`, ff(data.MaxStoreKey)),
 	}
-	if err := os.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, file, strings.Join(lines, "\n"))
 	want := func(line string, parts ...string) {
 		t.Helper()
 		out := o.until(b, parts[0], line)

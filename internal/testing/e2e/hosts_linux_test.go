@@ -19,6 +19,7 @@ import (
 	"evensong/client"
 	"evensong/internal/admin"
 	"evensong/internal/server/seal"
+	"evensong/internal/testing/testtext"
 )
 
 // newHosts creates hosts that share only a network: each has its own root directory, with the program and the same
@@ -44,10 +45,7 @@ func newHosts(t *testing.T, hosts int, conf string) *cluster {
 		if os.Link(setup.binary, program) == nil {
 			continue
 		}
-		b, err := os.ReadFile(setup.binary) // another file system
-		if err != nil {
-			t.Fatal(err)
-		}
+		b := testtext.ReadFile(t, setup.binary) // another file system
 		if err := os.WriteFile(program, b, 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -58,9 +56,7 @@ func newHosts(t *testing.T, hosts int, conf string) *cluster {
 // write writes a file on the daemon's host that only its owner can read.
 func (d *daemon) write(path, text string) {
 	d.c.t.Helper()
-	if err := os.WriteFile(filepath.Join(d.root, path), []byte(text), 0o600); err != nil {
-		d.c.t.Fatal(err)
-	}
+	testtext.WriteFile(d.c.t, filepath.Join(d.root, path), text)
 }
 
 // onHost is the program on the daemon's host.

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"evensong/internal/testing/testtext"
 )
 
 // TestRightsOfRoot: daemons that root starts with a DaemonUser run as that user, in all threads. They keep their state,
@@ -25,9 +27,7 @@ func TestRightsOfRoot(t *testing.T) {
 		t.Fatal(err)
 	}
 	key := filepath.Join(c.dir, "cluster.key")
-	if err := os.WriteFile(key, []byte(strings.Repeat("0123456789abcdef", 4)+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, key, strings.Repeat("0123456789abcdef", 4)+"\n")
 	conf := fmt.Sprintf("Spread_Segment unicast:%d { d1 127.0.0.1 }\nSpread_Segment unicast:%d { d2 127.0.0.1 }\nDaemonUser = nobody\nEventLogFile = \"%s/events-%%h.log\"\nClusterKeyFile = \"%s\"\n",
 		c.daemons[0].port, c.daemons[1].port, c.dir, key)
 	c.configured(conf)

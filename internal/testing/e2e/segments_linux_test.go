@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,6 +12,7 @@ import (
 	"evensong/client"
 	"evensong/internal/server/seal"
 	"evensong/internal/testing/testcluster"
+	"evensong/internal/testing/testtext"
 )
 
 // newSites makes networks that a router joins, each with some daemons: site s is 10.<100+s>.0.0/24. The router is the
@@ -42,10 +41,7 @@ func newSites(t *testing.T, daemons int, sizes ...int) *network {
 // counter is a counter of the IpExt table of a daemon's namespace, such as InMcastOctets.
 func (d *daemon) counter(name string) int {
 	d.c.t.Helper()
-	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/netstat", d.pid()))
-	if err != nil {
-		d.c.t.Fatal(err)
-	}
+	b := testtext.ReadFile(d.c.t, fmt.Sprintf("/proc/%d/net/netstat", d.pid()))
 	var names []string
 	for line := range strings.Lines(string(b)) {
 		f := strings.Fields(line)
@@ -113,11 +109,7 @@ func keyFile(t *testing.T) string { return "ClusterKeyFile = \"" + newKey(t) + "
 // newKey returns the path of a file with a new cluster key.
 func newKey(t *testing.T) string {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(path, []byte(seal.Format(seal.Draw())+"\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return testtext.TempFile(t, "key", seal.Format(seal.Draw())+"\n")
 }
 
 func threeSegments(t *testing.T, directives string) {

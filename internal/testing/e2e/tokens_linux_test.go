@@ -5,12 +5,12 @@ package e2e
 import (
 	"fmt"
 	"net/http"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 )
 
 // A reload revokes a token. A wrong file leaves the old tokens in force, and both the reload and the check say so.
@@ -19,9 +19,7 @@ func TestReloadTokens(t *testing.T) {
 	o := newIdleOperator(t)
 	d, address := o.daemons[0], fmt.Sprint("127.0.0.1:", testport.Reserve(t))
 	write := func(text string) {
-		if err := os.WriteFile(d.path(".tokens"), []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, d.path(".tokens"), text)
 	}
 	admits := func(token string) bool {
 		r, _ := http.NewRequestWithContext(o.ctx, http.MethodGet, "http://"+address+"/v1/status", nil)

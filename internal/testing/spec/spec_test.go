@@ -4,11 +4,12 @@ package spec
 
 import (
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 const lost = "noCommitIsLost"
@@ -114,10 +115,7 @@ func TestPlantedBugs(t *testing.T) {
 }
 
 func TestEachPropertyHasBug(t *testing.T) {
-	source, err := os.ReadFile("log.pml")
-	if err != nil {
-		t.Fatal(err)
-	}
+	source := testtext.ReadFile(t, "log.pml")
 	unproven := map[string]bool{}
 	for _, match := range regexp.MustCompile(`\tcheck\((\w+),`).FindAllSubmatch(source, -1) {
 		unproven[string(match[1])] = true

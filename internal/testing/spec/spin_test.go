@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // needSpin skips the test unless EVENSONG_SPEC is set, and returns that variable.
@@ -44,16 +46,10 @@ func newModel(t *testing.T, text, replacement string) model {
 	t.Helper()
 	m, found := model{t, t.TempDir()}, 0
 	for _, name := range []string{"choice.pml", "log.pml", "inputs.pml"} {
-		source, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
+		source := testtext.ReadFile(t, name)
 		found += strings.Count(string(source), text)
 		edited := strings.Replace(string(source), text, replacement, 1)
-		err = os.WriteFile(filepath.Join(m.dir, name), []byte(edited), 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, filepath.Join(m.dir, name), edited)
 	}
 	if text != "" && found != 1 {
 		t.Fatalf("the specification has %q %d times", text, found)

@@ -5,12 +5,12 @@ package testseed
 import (
 	"bytes"
 	"encoding/json"
-	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"evensong/internal/testing/testlong"
+	"evensong/internal/testing/testtext"
 )
 
 // knownFailures has the seeds that fail because of an entry of docs/known-issues.md. Each error of the test must
@@ -25,10 +25,7 @@ var knownFailures = []struct{ issue, pkg, test, seeds, text string }{
 // TestKnownFailures fails if a known failure passes, or fails for another reason.
 func TestKnownFailures(t *testing.T) {
 	testlong.Test(t, "the tests of other packages")
-	page, err := os.ReadFile("../../../docs/known-issues.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := testtext.ReadFile(t, "../../../docs/known-issues.md")
 	for _, k := range knownFailures {
 		t.Run(k.test+"/"+k.seeds, func(t *testing.T) {
 			if !bytes.Contains(page, []byte("**"+k.issue+".**")) {

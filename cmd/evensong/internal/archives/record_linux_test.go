@@ -26,6 +26,7 @@ import (
 	"evensong/internal/proto/datajson"
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testrelease"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -254,9 +255,7 @@ func (r *recorder) killInDoubt() {
 func hasUncommitted(t *testing.T, dir string) bool {
 	paths, _ := filepath.Glob(dir + "/data/log-*")
 	return slices.ContainsFunc(paths, func(path string) bool {
-		b, err := os.ReadFile(path)
-		check(t, err)
-		return bytes.Contains(b, []byte(uncommitted))
+		return bytes.Contains(testtext.ReadFile(t, path), []byte(uncommitted))
 	})
 }
 

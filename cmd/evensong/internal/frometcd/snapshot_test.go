@@ -19,6 +19,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	store "evensong/internal/proto/data"
+
+	"evensong/internal/testing/testtext"
 )
 
 func must[T any](v T, err error) T {
@@ -103,12 +105,7 @@ func TestSnapshotsOfEachVersion(t *testing.T) {
 }
 
 func writeFile(t testing.TB, content []byte) string {
-	path := filepath.Join(t.TempDir(), "db")
-	err := os.WriteFile(path, content, 0o600)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return testtext.TempFile(t, "db", content)
 }
 
 func TestDamagedSnapshot(t *testing.T) {

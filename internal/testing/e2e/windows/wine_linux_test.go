@@ -10,6 +10,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"evensong/internal/testing/testtext"
 )
 
 // suites are the tests that run under Wine, by package. Some others need Unix sockets, or remove open files.
@@ -127,9 +129,7 @@ func adaptLibraries(t *testing.T, dir string) {
 
 func write(t *testing.T, dir, name, text string) (path string) {
 	path = filepath.Join(dir, name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testtext.WriteFile(t, path, text)
 	return path
 }
 

@@ -7,7 +7,6 @@ package webtest
 import (
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
@@ -16,6 +15,7 @@ import (
 
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -69,10 +69,7 @@ func prepare(t *testing.T, settings string, names ...string) *cluster {
 	}
 	tokens := fmt.Sprintf("admin %s operate read=* change=*\n%s\nshop %s read=shop\n", c.token, operatorToken, shopToken)
 	for file, text := range map[string]string{"conf": conf, "token": tokens} {
-		err := os.WriteFile(filepath.Join(c.Dir, file), []byte(text), 0o600)
-		if err != nil {
-			t.Fatal(err)
-		}
+		testtext.WriteFile(t, filepath.Join(c.Dir, file), text)
 	}
 	return c
 }

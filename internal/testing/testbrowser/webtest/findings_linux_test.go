@@ -30,6 +30,7 @@ import (
 	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testrig"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -218,9 +219,7 @@ func withCertificate(left time.Duration, raise func(*cluster)) func(*testing.T) 
 func (c *cluster) editLog(name string, edit func([]byte) []byte) {
 	files, err := filepath.Glob(filepath.Join(c.daemons[name].StateDir, "data", "log-*"))
 	check(c.t, err)
-	b, err := os.ReadFile(slices.Max(files))
-	check(c.t, err)
-	check(c.t, os.WriteFile(slices.Max(files), edit(b), 0o600))
+	check(c.t, os.WriteFile(slices.Max(files), edit(testtext.ReadFile(c.t, slices.Max(files))), 0o600))
 }
 
 // setAside lets daemon a lose its disk, begin data of its own, and then meet the others.
@@ -263,8 +262,7 @@ func (c *cluster) markImport() {
 // diverge alters an update in the memory of b before a copies it, and writes until both compare their checksums.
 func diverge(t *testing.T) string {
 	c := prepare(t, "DataVoters = { b }", "a", "b")
-	text, err := os.ReadFile(filepath.Join(c.Dir, "conf"))
-	check(t, err)
+	text := testtext.ReadFile(t, filepath.Join(c.Dir, "conf"))
 	conf, err := config.Parse("conf", text)
 	check(t, err)
 	conf.Local.UnixSockets, conf.Local.Listen = []string{}, []string{c.daemons["b"].clients}

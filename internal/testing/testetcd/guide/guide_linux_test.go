@@ -18,6 +18,7 @@ import (
 	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testetcd/outside"
+	"evensong/internal/testing/testtext"
 )
 
 func TestMain(m *testing.M) { cluster.Main(m) }
@@ -85,15 +86,13 @@ func home(t *testing.T) string {
 }
 
 func TestCommands(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/coming-from-etcd.md")
-	outside.Check(t, err)
+	page := testtext.ReadFile(t, "../../../../docs/coming-from-etcd.md")
 	all, err := sections(string(page))
 	outside.Check(t, err)
 	if len(all) == 0 {
 		t.Fatal("the page has no commands")
 	}
-	host, err := os.ReadFile("testdata/host.sh")
-	outside.Check(t, err)
+	host := testtext.ReadFile(t, "testdata/host.sh")
 	namespaces := []string{"--net", "--mount", "--pid", "--kill-child"}
 	if os.Geteuid() != 0 {
 		namespaces = append(namespaces, "--map-root-user")

@@ -5,7 +5,6 @@ package operation
 import (
 	"context"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -21,6 +20,7 @@ import (
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testetcd/outside"
 	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 )
 
 // A shape is a number of keys, and the bytes of each with its value.
@@ -63,9 +63,7 @@ var allTenths = []int{0, 1, 2, 3, 4, 5, 6, 7, 8, 9}
 func processorTime(t testing.TB, p *testcluster.Process) (sum time.Duration) {
 	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", p.PID())) // the pattern is valid
 	for _, path := range threads {
-		text, err := os.ReadFile(path)
-		outside.Check(t, err)
-		ns, err := strconv.ParseInt(strings.Fields(string(text))[0], 10, 64)
+		ns, err := strconv.ParseInt(strings.Fields(string(testtext.ReadFile(t, path)))[0], 10, 64)
 		outside.Check(t, err)
 		sum += time.Duration(ns)
 	}

@@ -21,6 +21,7 @@ import (
 
 	"evensong/internal/testing/testetcd/cluster"
 	"evensong/internal/testing/testetcd/outside"
+	"evensong/internal/testing/testtext"
 )
 
 // TestOverwrites overwrites 10 GiB, or EVENSONG_ETCD_GIB. No client compacts.
@@ -100,10 +101,9 @@ func diskMiB(dir string) (size int64) {
 
 // peakMiB returns the most resident memory that a daemon has had.
 func peakMiB(t testing.TB, d *cluster.Daemon) (size int64) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", d.PID()))
-	outside.Check(t, err)
+	status := testtext.ReadFile(t, fmt.Sprintf("/proc/%d/status", d.PID()))
 	_, line, _ := strings.Cut(string(status), "VmHWM:")
-	_, err = fmt.Sscan(line, &size)
+	_, err := fmt.Sscan(line, &size)
 	outside.Check(t, err)
 	return size >> 10
 }
