@@ -62,7 +62,9 @@ func (s *store) Apply(at replicated.Moment, op Operation) (result Result, _ erro
 	var n int
 	s.find("SELECT migrations FROM replication WHERE id = ?", 1, &n)
 	for ; n < at.Version; n++ { // all members migrate before the same operation
-		s.exec(s.migrations[n])
+		if s.exec(s.migrations[n]); s.failure != nil {
+			return "", fmt.Errorf("migration %d has failed, so a skip cannot help: %w", n+1, s.failure)
+		}
 		s.exec("UPDATE replication SET migrations = ?", n+1)
 	}
 	text, _ := json.Marshal(op) // it has arrived as JSON

@@ -189,6 +189,5 @@ func serveRestore(s *replicated.Space, _ http.ResponseWriter, r *http.Request) (
 }
 
 func serveAdopt(s *replicated.Space, _ http.ResponseWriter, r *http.Request) (int, error) {
-	err := s.AdoptStore(r.Context(), machineName, r.PathValue("member"), replicated.AdoptOptions{})
-	return http.StatusServiceUnavailable, err
+	return http.StatusConflict, s.AdoptStore(r.Context(), machineName, r.PathValue("member"), replicated.AdoptOptions{})
 }

@@ -239,6 +239,15 @@ func TestUnfitFiles(t *testing.T) {
 	}
 }
 
+func TestFailedMigrationIsNamed(t *testing.T) {
+	s := newStore(t, []string{migrations[0], "CREATE UNIQUE INDEX one ON accounts (owner)"})
+	s.exec("INSERT INTO accounts VALUES (1, 'Ada', 0), (2, 'Ada', 0)")
+	_, err := s.Apply(replicated.Moment{Version: 2}, open("a", 3, 0))
+	if err == nil || !strings.Contains(err.Error(), "migration 2 has failed") {
+		t.Error(err)
+	}
+}
+
 // The driver converts the values of some declared types, so a snapshot would give a member other data.
 func TestUnfitMigrations(t *testing.T) {
 	for migration, want := range map[string]string{
