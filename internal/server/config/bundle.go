@@ -19,6 +19,13 @@ import (
 
 var pemBegin = []byte("-----BEGIN")
 
+// decodePEM is textfile.Decode. It also separates two blocks that cat has joined, because the first file had no final
+// newline. Go's decoder would skip both.
+func decodePEM(data []byte) (text []byte, line int, err error) {
+	text, line, err = textfile.Decode(data)
+	return bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN")), line, err
+}
+
 // LoadKeyPair reads a certificate and its key, in each form that TLSCertificate and TLSKey may have. It refuses a
 // chain of which it cannot use a part.
 func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
@@ -37,8 +44,8 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 // keyPair parses a certificate and its key. It also returns the parts of the chain that it skips, and after an
 // error those of the key.
 func keyPair(certFile, keyFile string, cert, key []byte) (pair tls.Certificate, damage Problems, err error) {
-	certText, _, _ := textfile.Decode(cert) // empty after an error, which readBundle reports
-	keyText, _, _ := textfile.Decode(key)
+	certText, _, _ := decodePEM(cert) // empty after an error, which readBundle reports
+	keyText, _, _ := decodePEM(key)
 	pair, err = tls.X509KeyPair(certText, keyText)
 	_, damage = readBundle(certFile, cert)
 	if err != nil {
@@ -85,7 +92,7 @@ func readBundle(file string, data []byte) (certificates []*x509.Certificate, ski
 		skipped = append(skipped, p)
 	}
 	const again = "copy the whole certificate again, from -----BEGIN to -----END, without indentation"
-	data, line, err := textfile.Decode(data)
+	data, line, err := decodePEM(data)
 	if err != nil {
 		skip(line, err.Error(), "write the file in PEM; convert DER with: openssl x509 -inform der -in FILE")
 		return nil, skipped

@@ -19,6 +19,7 @@ func TestBundles(t *testing.T) {
 		"plain":           {"\n# a comment\n" + second, ""},
 		"byte order mark": {"\n\ufeff" + second, ""},
 		"CRLF":            {"\r\n" + strings.ReplaceAll(second, "\n", "\r\n"), ""},
+		"no line end":     {second, ""},
 		"commented out":   {"\n#" + second, line},
 		"indented":        {"\n " + strings.ReplaceAll(second, "\n", "\n "), line},
 		"cut off":         {"\n" + second[:200], line},
@@ -35,12 +36,11 @@ func TestBundles(t *testing.T) {
 	}
 }
 
-// A bundle that cat has joined without a line end, or with binary data, gets a report with the line.
+// A bundle that cat has joined with binary data gets a report with the line.
 func TestJoinedBundles(t *testing.T) {
 	first, second := string(testcert.New(t).PEM), string(testcert.New(t).PEM)
 	lines := strings.Count(first, "\n")
 	for file, line := range map[string]int{
-		strings.TrimSpace(first) + second:                    lines,
 		first + "\x30\x82\x00":                               lines + 1,
 		testtext.Forms(first)["UTF-16LE with mark"] + second: lines + 1,
 	} {

@@ -166,14 +166,20 @@ func TestSavedKeyPairs(t *testing.T) {
 	}
 }
 
-// Without a line end between two intermediate certificates, Go would serve the chain without them.
-func TestGluedChain(t *testing.T) {
+// Go would serve a chain without the certificates that it cannot read.
+func TestChains(t *testing.T) {
 	pair := testcert.New(t).Named("alpha")
 	cert, key := pair.Files(t, t.TempDir(), "alpha")
-	write(t, cert, string(pair.Cert)+strings.TrimSpace(string(pair.Cert))+string(pair.Cert))
-	_, err := LoadKeyPair(cert, key)
+	whole := string(pair.Cert)
+	write(t, cert, whole+strings.TrimSpace(whole)+whole)
+	chain, err := LoadKeyPair(cert, key)
+	if err != nil || len(chain.Certificate) != 3 {
+		t.Errorf("without a line end: %d certificates, %v", len(chain.Certificate), err)
+	}
+	write(t, cert, whole+whole[:200])
+	_, err = LoadKeyPair(cert, key)
 	if !strings.Contains(fmt.Sprint(err), "damaged") {
-		t.Error(err)
+		t.Errorf("cut off: %v", err)
 	}
 }
 
