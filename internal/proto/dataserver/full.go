@@ -2,22 +2,31 @@
 
 package dataserver
 
-import "evensong/internal/proto/data"
+import (
+	"evensong/internal/proto/data"
+	"evensong/internal/proto/update"
+)
 
 // The data has no alarm of its own. Each daemon applies each refused write, and so all find the store full together.
 
 // leastRoom is the room below which the store counts as full even without a refusal, as after a restart.
 const leastRoom = 1 << 10
 
-// fullness follows whether DataLimit refuses the writes of etcd's clients.
+// fullness follows whether DataLimit refuses writes.
 type fullness struct {
 	needed int // bytes that the last refused write needed; zero: the data has had that room since
 }
 
-// observe takes the result of an update, which may be nil.
-func (f *fullness) observe(s *data.State, r *data.Result) {
-	if r != nil && r.Needed > 0 && r.Needed < s.Limit() { // no delete makes room for a larger write
-		f.needed = r.Needed
+// observe takes an update that the state has applied.
+func (f *fullness) observe(s *data.State, a *data.Applied, entry []byte) {
+	needed := 0
+	if a.Result != nil {
+		needed = a.Result.Needed
+	} else if a.Answer.Outcome == update.Full && len(entry) > s.Room() { // a native write needs about its length
+		needed = len(entry)
+	}
+	if needed > 0 && needed < s.Limit() { // no delete makes room for a larger write
+		f.needed = needed
 	}
 	if f.needed <= s.Room() {
 		f.needed = 0

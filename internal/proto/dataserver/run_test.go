@@ -88,6 +88,27 @@ func TestBothWays(t *testing.T) {
 	})
 }
 
+// The status says "full" from the refusal of a native write until the data has room for it.
+func TestNativeRefusalIsFull(t *testing.T) {
+	w := &twins{machines: [2]*Machine{New(1), New(1)}}
+	w.input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1 << 20})
+	w.apply(update.AppendRules(nil, data.Rules), update.AppendRegister(nil, 7), update.AppendLimit(nil, 1<<20))
+	m := w.machines[0]
+	o := update.Operation{Client: m.state.Registration(7), Space: "main", Object: "m"}
+	large := make([]byte, 600<<10)
+	for i, step := range []struct {
+		key    string
+		value  []byte
+		isFull bool
+	}{{"a", large, false}, {"b", large, true}, {"c", large[:1], true}, {"a", large[:1], false}} {
+		o.Number++
+		w.apply(o.AppendPut(nil, step.key, step.value))
+		if got := m.fullness.isFull(m.state); got != step.isFull {
+			t.Errorf("step %d: full is %t", i, got)
+		}
+	}
+}
+
 // askForPuts makes the gateway send some consecutive updates.
 func (w *twins) askForPuts() {
 	for i := range uint64(3) {
