@@ -97,8 +97,7 @@ func (s *inspection) see(own int, name string, field int) {
 // isEmpty skips a value, and reports whether it is zero, a collection without elements, or a struct of such values.
 func (s *inspection) isEmpty(stored int) bool {
 	p := &s.stored[stored]
-	isStruct := p.Fields != nil && p.Zero == ""
-	if isStruct && s.enter('{') {
+	if p.isStructValue() && s.enter('{') {
 		isEmpty := true
 		for s.more() {
 			field, _ := p.find(string(s.key()))

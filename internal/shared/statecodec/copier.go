@@ -27,7 +27,7 @@ type Copier[V any] struct {
 // NewCopier returns the copier of a type. It returns nil if only decoding gives a faithful copy, because another codec
 // or a type's own decoder can build any graph.
 func NewCopier[V any](codec Codec) *Copier[V] {
-	if _, isJSON := codec.(JSON); !isJSON {
+	if !isJSON(codec) {
 		return nil
 	}
 	p := copyPlanner{plans: map[reflect.Type]*copyPlan{}}

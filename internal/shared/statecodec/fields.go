@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// checkState refuses a machine whose state would not survive a snapshot.
-func checkState(codec Codec, machine any) error {
+// CheckState refuses a machine whose fields or methods do not suit snapshots. It calls none of the methods.
+func CheckState(codec Codec, machine any) error {
 	switch machine.(type) {
 	case snapshotter, interface {
 		Freezer
@@ -25,7 +25,7 @@ func checkState(codec Codec, machine any) error {
 	case interface{ Snapshot(io.Writer) error }, interface{ Restore(io.Reader) error }:
 		return fmt.Errorf("%T has one of the methods Snapshot(io.Writer) error and Restore(io.Reader) error; write both", machine)
 	}
-	if _, ok := codec.(JSON); !ok { // another codec has other rules
+	if !isJSON(codec) {
 		return nil
 	}
 	if err := checkFields(reflect.TypeOf(machine), false, nil, map[reflect.Type]bool{}); err != nil {
@@ -36,7 +36,7 @@ func checkState(codec Codec, machine any) error {
 
 // CheckValues refuses types of operations and results that would lose something on their way.
 func CheckValues(codec Codec, types ...reflect.Type) error {
-	if _, ok := codec.(JSON); !ok { // another codec has other rules
+	if !isJSON(codec) {
 		return nil
 	}
 	for _, t := range types {
@@ -80,8 +80,7 @@ func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Ty
 		if len(path) == 0 {
 			path = []string{t.Name()}
 		}
-		for i := range t.NumField() {
-			f := t.Field(i)
+		for f := range t.Fields() {
 			path := append(path[:len(path):len(path)], f.Name)
 			tag := f.Tag.Get("json")
 			embedded := f.Anonymous && f.Type.Kind() == reflect.Struct // its exported fields count
@@ -109,9 +108,7 @@ func checkFields(t reflect.Type, values bool, path []string, seen map[reflect.Ty
 
 // checkLost refuses a struct, or a pointer to one, in which a field hides another one from JSON.
 func checkLost(t reflect.Type, path []string) error {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t = indirect(t)
 	lost := layoutOf(t).lost
 	if len(lost) == 0 {
 		return nil
@@ -123,7 +120,7 @@ func checkLost(t reflect.Type, path []string) error {
 // CheckEntries refuses a type for the entries of a map if JSON would store none of its fields. Other types can have
 // fields that are not stored.
 func CheckEntries(codec Codec, t reflect.Type) error {
-	if _, ok := codec.(JSON); !ok { // another codec has other rules
+	if !isJSON(codec) {
 		return nil
 	}
 	addressable := false // then JSON also calls the methods of a pointer
@@ -149,8 +146,7 @@ func CheckEntries(codec Codec, t reflect.Type) error {
 
 // lostField names the first field of a struct if JSON stores none.
 func lostField(t reflect.Type, path string) (first error) {
-	for i := range t.NumField() {
-		f := t.Field(i)
+	for f := range t.Fields() {
 		name := strings.TrimPrefix(path+"."+f.Name, ".")
 		tag := f.Tag.Get("json")
 		embedded := f.Anonymous && f.Type.Kind() == reflect.Struct
@@ -167,9 +163,7 @@ func lostField(t reflect.Type, path string) (first error) {
 		default:
 			return nil
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 	}
 	return first
 }

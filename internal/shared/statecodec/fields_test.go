@@ -19,7 +19,7 @@ func TestProtobufNeedsCodec(t *testing.T) {
 	for i, err := range []error{
 		CheckValues(JSON{}, reflect.TypeFor[*generated]()),
 		CheckValues(JSON{}, reflect.TypeFor[struct{ Batch []*generated }]()),
-		checkState(JSON{}, &generated{}),
+		CheckState(JSON{}, &generated{}),
 	} {
 		wantError(t, i, err, "WithCodec")
 	}

@@ -42,9 +42,7 @@ var harmlessTypes = []string{
 }
 
 func isHarmless(t reflect.Type) bool {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t = indirect(t)
 	return slices.Contains(harmlessTypes, t.PkgPath()+"."+t.Name())
 }
 
@@ -140,7 +138,7 @@ func (w *timeWalk) fields(v reflect.Value) {
 	for f, inner := range v.Fields() {
 		isStored := (f.IsExported() || f.Anonymous) && f.Tag.Get("json") != "-"
 		if isStored || (w.entersConverted && f.Type == timeType) {
-			w.value(reflect.NewAt(f.Type, inner.Addr().UnsafePointer()).Elem())
+			w.value(writable(inner))
 		}
 	}
 }
@@ -153,8 +151,7 @@ func (w *timeWalk) elements(v reflect.Value) {
 }
 
 func (w *timeWalk) entries(v reflect.Value) {
-	isNew := w.enter(v)
-	if !isNew {
+	if !w.enter(v) {
 		return
 	}
 	var writes [][2]reflect.Value
@@ -173,8 +170,7 @@ func (w *timeWalk) entries(v reflect.Value) {
 // copyOf walks a copy of a value that cannot be set.
 func (w *timeWalk) copyOf(v reflect.Value) (c reflect.Value, isMoved bool) {
 	before := w.moved
-	c = reflect.New(v.Type()).Elem()
-	c.Set(v)
+	c = variable(v)
 	w.value(c)
 	return c, w.moved > before
 }

@@ -41,11 +41,18 @@ type field struct {
 // layouts has a *layout for each reflect.Type.
 var layouts sync.Map
 
-func layoutOf(t reflect.Type) *layout {
-	known, ok := layouts.Load(t)
-	if ok {
-		return known.(*layout)
+// cached returns the value for a type from a cache, and computes it the first time.
+func cached[V any](cache *sync.Map, t reflect.Type, compute func(reflect.Type) V) V {
+	v, isKnown := cache.Load(t)
+	if !isKnown {
+		v, _ = cache.LoadOrStore(t, compute(t))
 	}
+	return v.(V)
+}
+
+func layoutOf(t reflect.Type) *layout { return cached(&layouts, t, newLayout) }
+
+func newLayout(t reflect.Type) *layout {
 	pointer := reflect.PointerTo(t)
 	l := &layout{encodes: encodes(t), pointerEncodes: encodes(pointer)}
 	l.decodes = pointer.Implements(reflect.TypeFor[json.Unmarshaler]())
@@ -58,8 +65,15 @@ func layoutOf(t reflect.Type) *layout {
 			l.lost = besideEncoder(t, maxDepth)
 		}
 	}
-	layouts.Store(t, l)
 	return l
+}
+
+// indirect returns the target of a pointer type, and any other type as it is.
+func indirect(t reflect.Type) reflect.Type {
+	if t.Kind() == reflect.Pointer {
+		return t.Elem()
+	}
+	return t
 }
 
 // below returns f as a field of an embedded struct.
@@ -70,10 +84,7 @@ func (f field) below(outer field) field {
 
 // embedded returns the struct that a field embeds, directly or by a pointer; nil: it embeds none.
 func embedded(f reflect.StructField) reflect.Type {
-	t := f.Type
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t := indirect(f.Type)
 	if !f.Anonymous || t.Kind() != reflect.Struct {
 		return nil
 	}
@@ -165,9 +176,7 @@ func isBytes(t reflect.Type) bool {
 
 // isInteger reports whether a type is an integer without its own conversion, or a pointer to one.
 func isInteger(t reflect.Type) bool {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
+	t = indirect(t)
 	return t.Kind() >= reflect.Int && t.Kind() <= reflect.Uintptr && !encodes(reflect.PointerTo(t))
 }
 

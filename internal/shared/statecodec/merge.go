@@ -4,6 +4,7 @@ package statecodec
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"encoding/json/jsontext"
 	"errors"
@@ -24,7 +25,7 @@ const maxMergeDepth = 100
 
 // Base returns the base of a decoded value for Merge. It is nil if the codec is not JSON, or cannot encode the value.
 func Base[V any](codec Codec, decoded V) []byte {
-	if _, isJSON := codec.(JSON); !isJSON {
+	if !isJSON(codec) {
 		return nil
 	}
 	b, _ := codec.Marshal(decoded)
@@ -34,7 +35,7 @@ func Base[V any](codec Codec, decoded V) []byte {
 // Merge returns the stored value with the changes that lead from base to next. It fails if it cannot keep the other
 // parts. Only JSON can be merged, so the result is next for any other codec.
 func Merge[V any](codec Codec, stored, base, next []byte) ([]byte, error) {
-	if _, isJSON := codec.(JSON); !isJSON || len(stored) == 0 || bytes.Equal(stored, base) {
+	if !isJSON(codec) || len(stored) == 0 || bytes.Equal(stored, base) {
 		return next, nil
 	}
 	merged, err := mergeAs(reflect.TypeFor[V](), stored, base, next)
@@ -51,7 +52,7 @@ func mergeAs(t reflect.Type, stored, base, next []byte) ([]byte, error) {
 	if bytes.Equal(base, next) {
 		return stored, nil
 	}
-	merged, lost := cachedOutline(t).merge(rootPart, 0, bytes.TrimSpace(stored), base, next)
+	merged, lost := cached(&outlines, t, OutlineOf).merge(rootPart, 0, bytes.TrimSpace(stored), base, next)
 	if lost != nil {
 		return nil, fmt.Errorf("the value%.200s %s; %s", lost.path, lost.why, mergeAdvice)
 	}
@@ -69,14 +70,6 @@ func decodesAs(t reflect.Type, merged, next []byte) bool {
 
 // outlines has the Outline of each reflect.Type that was merged.
 var outlines sync.Map
-
-func cachedOutline(t reflect.Type) Outline {
-	o, known := outlines.Load(t)
-	if !known {
-		o, _ = outlines.LoadOrStore(t, OutlineOf(t))
-	}
-	return o.(Outline)
-}
 
 // merge merges a part of a value. index is its part of the outline.
 func (o Outline) merge(index, depth int, stored, base, next []byte) ([]byte, *change) {
@@ -153,10 +146,7 @@ func (p *part) spelling(name string) string {
 			found = field
 		}
 	}
-	if found == "" {
-		return name
-	}
-	return found
+	return cmp.Or(found, name)
 }
 
 // isStructValue reports whether the part is a struct, and no pointer to one.

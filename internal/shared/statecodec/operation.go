@@ -26,8 +26,7 @@ type Operations[Op any] struct {
 // NewOperations returns the Operations for a codec.
 func NewOperations[Op any](codec Codec) *Operations[Op] {
 	o := &Operations[Op]{codec: codec, hasTimes: mayHaveTimes(reflect.TypeFor[Op]())}
-	_, isJSON := codec.(JSON)
-	if isJSON {
+	if isJSON(codec) {
 		o.Outline = OutlineOf(reflect.TypeFor[Op]())
 		o.alwaysDecodes = alwaysDecodes(reflect.TypeFor[Op](), map[reflect.Type]bool{})
 	}

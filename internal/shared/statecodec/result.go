@@ -20,13 +20,9 @@ type Results struct {
 
 // NewResults returns the Results for a type that CheckValues accepts.
 func NewResults(machine, result reflect.Type) *Results {
-	r := &Results{t: result, isPlain: isPlain(result)}
+	r := &Results{t: result, isPlain: isPlain(result), home: indirect(machine).PkgPath()}
 	r.targets = map[reflect.Type]bool{}
 	r.elements = map[reflect.Type]bool{}
-	r.home = machine.PkgPath()
-	if machine.Kind() == reflect.Pointer {
-		r.home = machine.Elem().PkgPath()
-	}
 	r.addType(machine)
 	return r
 }
@@ -102,8 +98,7 @@ func (r *Results) Rescue(value any, encoded []byte) (rescued any, err error) {
 // EncodeAnswer encodes the result of a method Answer. That travels to another program, so a loss is an error.
 func EncodeAnswer(codec Codec, answer reflect.Value) ([]byte, error) {
 	b, err := codec.Marshal(answer.Interface())
-	_, isJSON := codec.(JSON)
-	if err == nil && isJSON {
+	if err == nil && isJSON(codec) {
 		err = findChange(answer.Type(), answer.Interface(), target{isResult: true})
 	}
 	if err != nil {

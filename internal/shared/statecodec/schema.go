@@ -75,11 +75,9 @@ const embeddedPrefix = ","
 // schemas has a *schema for the reflect.Type of each machine.
 var schemas sync.Map
 
-func schemaOf(t reflect.Type) *schema {
-	known, ok := schemas.Load(t)
-	if ok {
-		return known.(*schema)
-	}
+func schemaOf(t reflect.Type) *schema { return cached(&schemas, t, newSchema) }
+
+func newSchema(t reflect.Type) *schema {
 	s := &schema{plans: map[reflect.Type]*plan{}, classes: map[reflect.Type]int{}}
 	s.root = s.planOf(reflect.PointerTo(t))
 	for i := 0; i < len(s.pending); i++ {
@@ -91,7 +89,6 @@ func schemaOf(t reflect.Type) *schema {
 		}
 	}
 	s.isFlat = s.root.isFlat(maxDepth)
-	schemas.Store(t, s)
 	return s
 }
 

@@ -34,9 +34,8 @@ type Side struct {
 
 // IsCustom reports whether the machine's own methods, or another codec than JSON, write its snapshots.
 func IsCustom(codec Codec, machine any) bool {
-	_, isJSON := codec.(JSON)
 	_, restores := machine.(restorer)
-	return restores || !isJSON
+	return restores || !isJSON(codec)
 }
 
 // Save writes the main bytes of a snapshot, and returns the rest.

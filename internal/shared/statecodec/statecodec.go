@@ -38,6 +38,12 @@ type JSON struct{}
 func (JSON) Marshal(v any) ([]byte, error)      { return json.Marshal(v) }
 func (JSON) Unmarshal(data []byte, v any) error { return json.Unmarshal(data, v) }
 
+// isJSON reports whether a codec is the default one. Other codecs have other rules, so this package checks less.
+func isJSON(codec Codec) bool {
+	_, ok := codec.(JSON)
+	return ok
+}
+
 // Strict decodes JSON, and refuses fields that the type does not have. It reuses its memory, so calls must not be
 // concurrent. The zero value is ready for use.
 type Strict struct {
@@ -86,7 +92,7 @@ func TakeSnapshot(machine any) (Snapshot, error) {
 			return Snapshot{}, err
 		}
 	}
-	if err := checkState(JSON{}, machine); err != nil {
+	if err := CheckState(JSON{}, machine); err != nil {
 		return Snapshot{}, err
 	}
 	return take(JSON{}, machine)
@@ -97,14 +103,11 @@ func RestoreSnapshot(fresh any, s Snapshot) (any, error) {
 	return Load(JSON{}, fresh, bytes.NewReader(s.Bytes), s.Table)
 }
 
-// CheckState refuses a machine whose fields or methods do not suit snapshots. It calls none of the methods.
-func CheckState(codec Codec, machine any) error { return checkState(codec, machine) }
-
 // CheckMachine checks the fields of a new machine. Then it restores a snapshot of that machine, and compares.
 func CheckMachine(codec Codec, fresh func() any) error {
 	machine := fresh()
 	defer Discard(machine)
-	if err := checkState(codec, machine); err != nil {
+	if err := CheckState(codec, machine); err != nil {
 		return err
 	}
 	_, freezes := machine.(Freezer)
@@ -167,7 +170,7 @@ func emptyMaps(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Map:
 		if !v.IsNil() {
-			reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem().Set(reflect.MakeMap(v.Type()))
+			writable(v).Set(reflect.MakeMap(v.Type()))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {

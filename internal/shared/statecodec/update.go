@@ -19,8 +19,7 @@ const exactAdvice = "a number in any is a float64, so use a field of an integer 
 // CheckUpdate refuses the next value of an entry if it carries on a change that decoding the old value as a V has made:
 // a rounded number, or a replaced character. It accepts a value in which the caller has replaced that part.
 func CheckUpdate[V any](codec Codec, old, next []byte) error {
-	_, isJSON := codec.(JSON)
-	if !isJSON { // another codec has other rules
+	if !isJSON(codec) {
 		return nil
 	}
 	var before, after, afterDecoding map[string]int

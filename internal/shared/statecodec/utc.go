@@ -41,11 +41,7 @@ type timePlan struct {
 // timePlans has a *timePlan for each reflect.Type.
 var timePlans sync.Map
 
-func timePlanOf(t reflect.Type) *timePlan {
-	known, ok := timePlans.Load(t)
-	if ok {
-		return known.(*timePlan)
-	}
+func newTimePlan(t reflect.Type) *timePlan {
 	p := &timePlan{hasTimes: mayHaveTimes(t), converts: layoutOf(t).pointerEncodes}
 	p.isBinary = reflect.PointerTo(t).Implements(reflect.TypeFor[encoding.BinaryMarshaler]())
 	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
@@ -57,7 +53,6 @@ func timePlanOf(t reflect.Type) *timePlan {
 			p.omitted = append(p.omitted, i)
 		}
 	}
-	timePlans.Store(t, p)
 	return p
 }
 
@@ -89,7 +84,7 @@ func (w *utcWalk) value(v reflect.Value) bool {
 		*at = at.UTC()
 		return isMoved
 	}
-	p := timePlanOf(v.Type())
+	p := cached(&timePlans, v.Type(), newTimePlan)
 	if !p.hasTimes || w.err != nil {
 		return false
 	}
@@ -102,7 +97,7 @@ func (w *utcWalk) value(v reflect.Value) bool {
 	switch kind := v.Kind(); {
 	case kind == reflect.Pointer || kind == reflect.Interface:
 		return w.target(v)
-	case p.converts || (p.isBinary && !w.isJSON()):
+	case p.converts || (p.isBinary && !isJSON(w.codec)):
 		return w.converted(v)
 	case kind == reflect.Struct:
 		return w.fields(v, p)
@@ -113,11 +108,6 @@ func (w *utcWalk) value(v reflect.Value) bool {
 	}
 }
 
-func (w *utcWalk) isJSON() bool {
-	_, ok := w.codec.(JSON)
-	return ok
-}
-
 // copyOf walks a copy of a value of the caller.
 func (w *utcWalk) copyOf(v reflect.Value) (c reflect.Value, isMoved bool) {
 	if v.Kind() == reflect.Interface && !v.IsNil() {
@@ -126,8 +116,7 @@ func (w *utcWalk) copyOf(v reflect.Value) (c reflect.Value, isMoved bool) {
 	if isScalar(v.Kind()) {
 		return v, false
 	}
-	c = reflect.New(v.Type()).Elem()
-	c.Set(v)
+	c = variable(v)
 	return c, w.value(c)
 }
 
@@ -149,12 +138,12 @@ func (w *utcWalk) target(v reflect.Value) bool {
 
 func (w *utcWalk) fields(v reflect.Value, p *timePlan) (isMoved bool) {
 	for _, i := range p.fields {
-		if w.isJSON() && slices.Contains(p.omitted, i) {
+		if isJSON(w.codec) && slices.Contains(p.omitted, i) {
 			continue
 		}
 		f := v.Field(i)
 		if !f.CanSet() { // an embedded struct whose type is not exported
-			f = reflect.NewAt(f.Type(), f.Addr().UnsafePointer()).Elem()
+			f = writable(f)
 		}
 		isMoved = w.value(f) || isMoved
 	}

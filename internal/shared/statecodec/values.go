@@ -4,6 +4,7 @@ package statecodec
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -21,8 +22,7 @@ func Encode[V any](codec Codec, value V) ([]byte, error) {
 // encode is Encode for a variable of type t.
 func encode(codec Codec, t reflect.Type, value any) ([]byte, error) {
 	b, err := codec.Marshal(value)
-	_, isJSON := codec.(JSON)
-	if err != nil || !isJSON { // another codec has other rules
+	if err != nil || !isJSON(codec) {
 		return b, err
 	}
 	if isPlain(t) && !hasReplacement(b) {
@@ -60,12 +60,7 @@ var plainTypes sync.Map
 // isPlain reports whether JSON can change a value of a type only in strings that are not UTF-8. The encoding then has a
 // replacement character, so most values need no inspection.
 func isPlain(t reflect.Type) bool {
-	plain, known := plainTypes.Load(t)
-	if !known {
-		plain = hasPlainParts(t, map[reflect.Type]bool{})
-		plainTypes.Store(t, plain)
-	}
-	return plain.(bool)
+	return cached(&plainTypes, t, func(t reflect.Type) bool { return hasPlainParts(t, map[reflect.Type]bool{}) })
 }
 
 // hasPlainParts follows a type as inValue follows a value.
@@ -89,8 +84,7 @@ func hasPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
 			return false
 		}
 	}
-	isList := t.Kind() == reflect.Map || t.Kind() == reflect.Slice || t.Kind() == reflect.Array
-	return !isList || hasPlainParts(t.Elem(), seen)
+	return !isCollection(t) || hasPlainParts(t.Elem(), seen)
 }
 
 // A change is a part of a value that JSON would change.
@@ -126,7 +120,7 @@ func inValue(v reflect.Value, to target) *change {
 		to.decoder = custom
 	}
 	if l.encodes || l.pointerEncodes && v.CanAddr() {
-		return inEncoder(v, l, to)
+		return cmp.Or(inLost(v, l), inNumbers(v, to))
 	}
 	switch v.Kind() {
 	case reflect.Struct:
@@ -177,15 +171,6 @@ func isOpaque(v reflect.Value) bool {
 	}
 	l := layoutOf(v.Type())
 	return len(l.stored) == 0 && !l.encodes && (!l.pointerEncodes || !v.CanAddr())
-}
-
-// inEncoder finds a change in a value with its own conversion.
-func inEncoder(v reflect.Value, l *layout, to target) *change {
-	c := inLost(v, l)
-	if c != nil {
-		return c
-	}
-	return inNumbers(v, to)
 }
 
 // inLost finds an exported field that has a value and is not stored.

@@ -154,7 +154,7 @@ func TestHiddenFields(t *testing.T) {
 		{&struct{ At []ownTimes }{}, ""},
 		{&struct{ At *stamp }{}, ""},
 	} {
-		wantError(t, i, checkState(JSON{}, r.state), r.want)
+		wantError(t, i, CheckState(JSON{}, r.state), r.want)
 	}
 	wantError(t, 0, CheckValues(JSON{}, reflect.TypeFor[event](), reflect.TypeFor[twoIDs]()), "")
 	wantError(t, 0, CheckEntries(JSON{}, reflect.TypeFor[event]()), "")
@@ -217,7 +217,7 @@ func TestValuesThatComeBack(t *testing.T) {
 		want string // empty: it is fine
 	}{
 		{try(nullTime{day, true}), ""},
-		{checkState(JSON{}, &struct{ Paid nullTime }{}), ""},
+		{CheckState(JSON{}, &struct{ Paid nullTime }{}), ""},
 		{try(dated{day, 2020}), ""},
 		{try([]dated{{day, 1999}}), "value[0].InYear would get lost"},
 		{try[any](quoted{ID: id, Next: new(uint64(id))}), ""},
