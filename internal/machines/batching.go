@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 )
 
 // Concurrent callers of Do add their operations to a batch, which one goroutine sends as one entry. If a batch has
@@ -138,7 +139,7 @@ func (f *logCopy) leaveBatch(ctx context.Context, b *doBatch, c *batchedCall) er
 func (q *batcher) seal(b *doBatch) {
 	if q.open == b {
 		q.open = nil
-		poke(b.ready)
+		inbox.Wake(b.ready)
 	}
 }
 
@@ -150,7 +151,7 @@ func (q *batcher) resume() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.open != nil {
-		poke(q.open.ready)
+		inbox.Wake(q.open.ready)
 	}
 }
 

@@ -31,6 +31,8 @@ type logCopy struct {
 	failure  error         // of an entry that may have left the state half changed. The copy is about to stop
 	born     atomic.Uint64 // version of update.BornKey, for callers that must not wait for Apply
 
+	endSession func() // nil: the copy is suspended, and keeps no session. Only run or maintain uses it
+
 	callsMu sync.Mutex
 	last    uint64                 // number of the last operation of this program
 	calls   map[uint64]chan result // of entries under way, by their first number
@@ -98,7 +100,7 @@ func (f *logCopy) same() []update.Check {
 }
 
 // rlock locks the state for reading, unless ctx or the copy ends first. Apply can take long, and can be the caller.
-func (f *logCopy) rlock(ctx context.Context) (err error) {
+func (f *logCopy) rlock(ctx context.Context) error {
 	if f.mu.TryRLock() {
 		return nil
 	}
@@ -111,16 +113,30 @@ func (f *logCopy) rlock(ctx context.Context) (err error) {
 			f.mu.RUnlock()
 		}
 	}()
+	err := f.await(ctx, locked)
+	if err != nil {
+		close(gone)
+	}
+	return err
+}
+
+// view calls read with mu locked for reading.
+func (f *logCopy) view(read func()) {
+	f.mu.RLock()
+	defer f.mu.RUnlock()
+	read()
+}
+
+// await waits for an event. It fails if ctx or the copy ends first.
+func (f *logCopy) await(ctx context.Context, event <-chan struct{}) error {
 	select {
-	case <-locked:
+	case <-event:
 		return nil
 	case <-f.ended:
-		err = f.why()
+		return f.why()
 	case <-ctx.Done():
-		err = ctx.Err()
+		return ctx.Err()
 	}
-	close(gone)
-	return err
 }
 
 // move wakes the callers of moves.
@@ -132,16 +148,14 @@ func (f *logCopy) move() {
 
 // moves returns a channel that closes when the copy has applied further entries, or an attempt at a snapshot has ended.
 func (f *logCopy) moves() <-chan struct{} {
-	if old := f.moved.Load(); old != nil {
-		return *old
-	}
-	c := make(chan struct{})
-	for !f.moved.CompareAndSwap(nil, &c) {
+	for {
 		if old := f.moved.Load(); old != nil {
 			return *old
 		}
+		if c := make(chan struct{}); f.moved.CompareAndSwap(nil, &c) {
+			return c
+		}
 	}
-	return c
 }
 
 // waitUntil calls ready, with the state locked for reading, until it returns true.
@@ -152,11 +166,7 @@ func (f *logCopy) waitUntil(ctx context.Context, ready func() bool) error {
 		if isReady || err != nil {
 			return err
 		}
-		select {
-		case <-moved:
-		case <-f.ended:
-		case <-ctx.Done():
-		}
+		_ = f.await(ctx, moved) // look returns the error
 	}
 }
 
@@ -198,17 +208,12 @@ func (f *logCopy) look(ctx context.Context, ready func() bool) (bool, error) {
 
 // reach waits until the copy has applied all entries that are here. It fails if the copy is suspended.
 func (f *logCopy) reach(ctx context.Context) error {
-	if f.progress.isCurrent() {
-		return f.unusable()
+	if !f.progress.isCurrent() {
+		if err := f.await(ctx, f.progress.pass()); err != nil {
+			return err
+		}
 	}
-	select {
-	case <-f.progress.pass():
-		return f.unusable()
-	case <-f.ended:
-		return f.why()
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return f.unusable()
 }
 
 // rlockLatest waits until the state has all operations that ended before this call, and locks it for reading.
@@ -249,11 +254,16 @@ func (f *logCopy) unusable() error {
 }
 
 // awaitRetry waits after a refusal until the next attempt is due, or the copy has ended.
-func (f *logCopy) awaitRetry() {
-	select {
-	case <-f.space.host.RetryDue():
-	case <-f.ended:
+func (f *logCopy) awaitRetry() { _ = f.await(context.Background(), f.space.host.RetryDue()) }
+
+// releaseSession lets the session end, and reports whether the copy was keeping it.
+func (f *logCopy) releaseSession() bool {
+	end := f.endSession
+	f.endSession = nil
+	if end != nil {
+		end()
 	}
+	return end != nil
 }
 
 // failed names the call and the state machine in an error.

@@ -11,6 +11,7 @@ import (
 
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 )
 
 // maxRefusals is how often full data refuses an operation before its caller gets the error. The logs of other state
@@ -111,7 +112,7 @@ func (f *diskCopy) mayFit(ctx context.Context, refusals int) bool {
 	var before uint64
 	f.view(func() { before = f.log.BaseVersion })
 	f.wasRefused.Store(true)
-	poke(f.nudge)
+	inbox.Wake(f.nudge)
 	_, err := f.waitFor(ctx, diskPause, func() bool { return f.log.BaseVersion != before })
 	return err == nil
 }

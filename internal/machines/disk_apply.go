@@ -11,6 +11,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/backlog"
+	"evensong/internal/shared/inbox"
 	"evensong/internal/shared/storedir"
 )
 
@@ -166,7 +167,7 @@ func (a *applier) publishCommit() {
 		a.move()
 	}
 	if needsSync {
-		poke(a.syncDue)
+		inbox.Wake(a.syncDue)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/backlog"
+	"evensong/internal/shared/inbox"
 	"evensong/internal/shared/snapstream"
 	"evensong/internal/shared/statecodec"
 	"evensong/internal/shared/storedir"
@@ -220,14 +221,7 @@ func (f *diskCopy) change(edit func()) {
 	edit()
 	f.mu.Unlock()
 	f.move()
-	poke(f.nudge)
-}
-
-// view calls read with mu locked for reading.
-func (f *diskCopy) view(read func()) {
-	f.mu.RLock()
-	defer f.mu.RUnlock()
-	read()
+	inbox.Wake(f.nudge)
 }
 
 // editNotes changes the notes in Dir, and the part of them that the entry has.
@@ -257,12 +251,7 @@ func (f *diskCopy) transact(ctx context.Context, checks []update.Check, writes [
 }
 
 // awaitFollow waits until f.log has all entries that are here, or the copy has ended.
-func (f *diskCopy) awaitFollow() {
-	select {
-	case <-f.queue.pass():
-	case <-f.ended:
-	}
-}
+func (f *diskCopy) awaitFollow() { _ = f.await(context.Background(), f.queue.pass()) }
 
 // A usualWait is a reason to wait that each start or transfer has. It fails the readiness probe, but is not logged.
 type usualWait string
@@ -349,11 +338,3 @@ type semaphore chan struct{}
 
 func (s semaphore) lock()   { s <- struct{}{} }
 func (s semaphore) unlock() { <-s }
-
-// poke wakes the goroutine that reads a channel with one slot.
-func poke(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}

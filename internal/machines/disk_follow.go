@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/backlog"
+	"evensong/internal/shared/inbox"
 )
 
 // A rewordedError has other advice than its cause, which is for a state machine in memory.
@@ -33,11 +34,7 @@ var (
 
 // Show implements Contents.
 func (f *diskCopy) Show() {
-	f.queue.show(&f.progress)
-	f.lock.Lock()
-	isSlow := f.bytes-f.copied > f.space.config.Limits.MaxQueued
-	f.lock.Unlock()
-	if isSlow {
+	if f.queue.show(&f.progress) > f.space.config.Limits.MaxQueued {
 		f.fail(fmt.Errorf("%w: the disk of %q does not keep up with the operations", ErrSlow, f.run.config.Dir))
 	}
 }
@@ -93,7 +90,7 @@ func (w *follower) finish(entries []logEntry) (err error) {
 	}
 	if w.hasChanged {
 		w.move()
-		poke(w.nudge)
+		inbox.Wake(w.nudge)
 	}
 	w.hasChanged = false
 	return err

@@ -13,6 +13,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 	"evensong/internal/shared/storedir"
 )
 
@@ -28,8 +29,7 @@ const (
 // A maintainer reports on a store, and trims its log. It repeats a failed transaction in its next round.
 type maintainer struct {
 	*diskCopy
-	isDue      bool   // diskPause has passed since the last round that was due
-	endSession func() // nil: the copy is suspended, and keeps no session
+	isDue bool // diskPause has passed since the last round that was due
 
 	measuredAt    uint64 // size of the log at the last measurement of the capacity
 	fullAt        uint64 // version of the base if the log was full in the last due round
@@ -52,7 +52,8 @@ func (s *stall) lasts(value uint64) bool {
 }
 
 func (f *diskCopy) maintain() error {
-	m := &maintainer{diskCopy: f, endSession: f.space.host.KeepSession()}
+	m := &maintainer{diskCopy: f}
+	f.endSession = f.space.host.KeepSession()
 	defer m.releaseSession()
 	ticker := time.NewTicker(diskPause)
 	defer ticker.Stop()
@@ -85,7 +86,7 @@ func (m *maintainer) round() error {
 	m.watchStore()
 	m.watchSaved()
 	m.measure()
-	poke(m.syncDue) // the limit of the log may have changed
+	inbox.Wake(m.syncDue) // the limit of the log may have changed
 	err := m.compare()
 	if err == nil {
 		err = m.report()
@@ -97,16 +98,6 @@ func (m *maintainer) round() error {
 		m.publishProblems()
 	}
 	return err
-}
-
-// releaseSession lets the session end, and reports whether the copy was keeping it.
-func (m *maintainer) releaseSession() bool {
-	end := m.endSession
-	m.endSession = nil
-	if end != nil {
-		end()
-	}
-	return end != nil
 }
 
 // removeEntry tells the other programs that the store does not run. If it removes the entry of a later run, that run

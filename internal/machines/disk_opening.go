@@ -13,6 +13,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/backlog"
+	"evensong/internal/shared/inbox"
 	"evensong/internal/shared/snapstream"
 	"evensong/internal/shared/storedir"
 )
@@ -283,7 +284,7 @@ func (f *diskCopy) join() (hasBegun bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	poke(f.nudge)
+	inbox.Wake(f.nudge)
 	var checks []update.Check
 	var writes []update.Write
 	var obstacle error

@@ -333,10 +333,8 @@ func (o *DiskObject[Op, R]) Err() error {
 
 // stopped returns an error that matches ErrStopped, unless it already says how the copy has ended.
 func stopped(err error) error {
-	for _, end := range []error{ErrStopped, ErrSlow, client.ErrClosed, errRestoring} {
-		if errors.Is(err, end) {
-			return err
-		}
+	if matchesAny(err, ErrStopped, ErrSlow, client.ErrClosed, errRestoring) {
+		return err
 	}
 	return fmt.Errorf("%w: %w", ErrStopped, err)
 }

@@ -37,10 +37,7 @@ func doOperation[Op, R any](ctx context.Context, f *logCopy, operations *stateco
 	if err == nil {
 		r, err = results.decode(res)
 	}
-	if err != nil {
-		err = fmt.Errorf("operation on state machine %q: %w", f.name, err)
-	}
-	return r, err
+	return r, f.failed("operation on", err)
 }
 
 // append appends an operation to the log, or without one only the sum of the results.

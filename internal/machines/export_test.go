@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 )
 
 // The tests of package machines_test use the public interface. Some must look into a copy, or hold it at one step.
@@ -84,7 +85,7 @@ func (p Probe) Enqueue(reached func()) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	q.waiting = append(q.waiting, logEntry{reached: reached})
-	poke(q.ready)
+	inbox.Wake(q.ready)
 }
 
 // Pause keeps a copy from applying entries, while its session lasts.

@@ -5,7 +5,6 @@ package machines
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"reflect"
 	"strconv"
 
@@ -79,13 +78,7 @@ func (f *logCopy) noteNaming(e *logEntry) {
 }
 
 func (o *Object[M, Op, R]) ReadKey(ctx context.Context, key string, f func(M)) error {
-	err := o.rlockAfter(ctx, o.awaitKey(ctx, key))
-	if err != nil {
-		return fmt.Errorf("read state machine %q: %w", o.name, err)
-	}
-	defer o.mu.RUnlock()
-	f(o.rules.machine)
-	return nil
+	return o.readAfter(ctx, o.awaitKey(ctx, key), f)
 }
 
 func (o *DiskObject[Op, R]) LatestKey(ctx context.Context, key string) error {

@@ -16,6 +16,7 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 )
 
 // A question is an ephemeral entry of the log, from the program that asks. So each copy comes to it in the same state.
@@ -108,11 +109,10 @@ func (f *machineCopy) Ask(ctx context.Context, q []byte) ([][]byte, error) {
 		return nil, err
 	}
 	for {
-		if err := f.rlock(ctx); err != nil {
+		var programs []string
+		if err := f.within(ctx, func() { programs = slices.Sorted(maps.Keys(f.replay.members)) }); err != nil {
 			return nil, err
 		}
-		programs := slices.Sorted(maps.Keys(f.replay.members))
-		f.mu.RUnlock()
 		if len(programs) == 0 {
 			return nil, errors.New("no program with the right to change the space has a copy")
 		}
@@ -144,7 +144,7 @@ func (f *machineCopy) collect(ctx context.Context, a *answers, name string, prog
 	for {
 		moved := f.moves()
 		var missing []string
-		out, missing = nil, nil
+		out = nil
 		for rank, p := range programs {
 			r, err := a.reply(answerKey(name, rank))
 			switch {
@@ -226,7 +226,7 @@ func (a *answers) Set(key, value []byte, _ uint64, deleted bool) {
 	}
 }
 
-func (a *answers) Show() { poke(a.news) }
+func (a *answers) Show() { inbox.Wake(a.news) }
 
 func (a *answers) Stop(error) {}
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 )
 
 // budgetInterval is how often an idle copy measures its budget, which other programs and the operator can change.
@@ -89,7 +90,7 @@ func (f *machineCopy) noteGrowth() {
 	}
 	f.measuredAt = size
 	f.startWatcher()
-	poke(f.grown)
+	inbox.Wake(f.grown)
 }
 
 func (f *machineCopy) startWatcher() { f.watching.Do(func() { f.spawn(f.watchBudget) }) }

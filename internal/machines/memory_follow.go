@@ -3,6 +3,7 @@
 package machines
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,11 +21,10 @@ type machineCopy struct {
 	logCopy
 	replay *replay
 
-	endSession func()        // nil: the copy needs no session, because it is suspended. Only run uses it
-	users      int           // callers of OpenMachine that have not failed. The lock of the space guards it
-	filling    chan struct{} // has an element while storeFilled works
-	isFillDue  atomic.Bool   // a further call of storeFilled waits for its turn
-	opening    chan struct{} // has an element while a caller of OpenMachine works
+	users     int           // callers of OpenMachine that have not failed. The lock of the space guards it
+	filling   chan struct{} // has an element while storeFilled works
+	isFillDue atomic.Bool   // a further call of storeFilled waits for its turn
+	opening   chan struct{} // has an element while a caller of OpenMachine works
 
 	opened        atomic.Bool // OpenMachine has returned the copy, so it must outlast outages
 	storing       atomic.Bool // this program claims or writes a snapshot
@@ -47,12 +47,9 @@ type machineCopy struct {
 
 // Show implements Contents.
 func (f *machineCopy) Show() {
-	f.queue.show(&f.progress)
+	behind := f.queue.show(&f.progress)
 	most := max(f.space.config.Limits.MaxQueued, 2*int(f.longestLog.Load()))
-	f.lock.Lock()
-	slow := f.bytes-f.copied > most
-	f.lock.Unlock()
-	if slow {
+	if behind > most {
 		f.fail(fmt.Errorf("%w: Apply is %d MiB of operations behind", ErrSlow, most>>20))
 	}
 }
@@ -77,11 +74,7 @@ func (f *machineCopy) run() {
 				f.progress.advance(entries[i].at)
 				continue
 			}
-			if err := f.advance(&entries[i]); err != nil {
-				f.leave(err)
-				return
-			}
-			if err := f.why(); err != nil {
+			if err := cmp.Or(f.advance(&entries[i]), f.why()); err != nil {
 				f.leave(err)
 				return
 			}
@@ -123,16 +116,6 @@ func (f *machineCopy) maintainEntry() {
 	}
 }
 
-// releaseSession lets the session end, and reports whether the copy was keeping it.
-func (f *machineCopy) releaseSession() bool {
-	end := f.endSession
-	f.endSession = nil
-	if end != nil {
-		end()
-	}
-	return end != nil
-}
-
 // announceAgain renews the program's entry: after its session or its right was lost, or after an upgrade.
 func (f *machineCopy) announceAgain() {
 	err := f.announce(f.space.ctx, f.same())
@@ -141,8 +124,7 @@ func (f *machineCopy) announceAgain() {
 		f.awaitRetry()
 	}
 	f.announcing.Store(false)
-	isTransient := isRefused || errors.Is(err, ErrNoMajority) || errors.Is(err, ErrUnknown)
-	if err == nil || isTransient {
+	if err == nil || isRefused || isOutage(err) {
 		f.pass() // so that run looks at the entry again
 	}
 }
@@ -176,7 +158,7 @@ func (f *machineCopy) advance(e *logEntry) error {
 	case fx.write:
 		f.beginSnapshot()
 	case fx.hash:
-		f.replay.compareState()
+		f.replay.hash = f.replay.hashState() // kept until the writer's snapshot is there
 	case fx.ask != nil:
 		f.answer(e.key, e.at, fx.ask, fx.missed)
 	case fx.report:
@@ -253,13 +235,8 @@ func (f *machineCopy) awaitIdle(ctx context.Context) {
 		return
 	}
 	moved := f.moves()
-	if !f.isApplying() { // the last move may have come before moves
-		return
-	}
-	select {
-	case <-moved:
-	case <-f.ended:
-	case <-ctx.Done():
+	if f.isApplying() { // again, because the last move may have come before moves
+		_ = f.await(ctx, moved)
 	}
 }
 

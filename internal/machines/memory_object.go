@@ -47,8 +47,7 @@ func Open[M, Op, R any](ctx context.Context, s *Space, name string, t Type[M, Op
 
 // beginsAgain reports whether another copy can succeed where a new copy has stopped.
 func beginsAgain(err error) bool {
-	return errors.Is(err, errOutdated) || errors.Is(err, errOvertaken) ||
-		errors.Is(err, errDeleted) || errors.Is(err, errRestored)
+	return matchesAny(err, errOutdated, errOvertaken, errDeleted, errRestored)
 }
 
 // openMachine makes one attempt. For isFresh, see machineCopy.open.
@@ -198,7 +197,12 @@ func (o *Object[M, Op, R]) Do(ctx context.Context, operation Op) (R, error) {
 }
 
 func (o *Object[M, Op, R]) Read(ctx context.Context, f func(M)) error {
-	err := o.rlockLatest(ctx)
+	return o.readAfter(ctx, o.awaitLatest(ctx), f)
+}
+
+// readAfter calls f with the state, unless the wait before it has failed with err.
+func (o *Object[M, Op, R]) readAfter(ctx context.Context, err error, f func(M)) error {
+	err = o.rlockAfter(ctx, err)
 	if err != nil {
 		return fmt.Errorf("read state machine %q: %w", o.name, err)
 	}

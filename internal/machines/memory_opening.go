@@ -277,7 +277,7 @@ func (f *machineCopy) awaitFreshSnapshot(ctx context.Context, at uint64, isRequi
 	if err != nil {
 		return err
 	}
-	isLossy := false
+	var isLossy bool
 	err = f.within(ctx, func() { isLossy = r.donorsLose() })
 	if err != nil {
 		return err

@@ -496,9 +496,6 @@ var errRestored = errors.New("the state machine was restored from a backup, or h
 var errImporting = errors.New("an import is restoring the state machine; open it when the import has ended, " +
 	"or repeat the import")
 
-// compareState keeps the hash of the present state until the writer's snapshot is there.
-func (r *replay) compareState() { r.hash = r.hashState() }
-
 // hashState returns the hash of the present state. It is empty after an error, which the writer of a snapshot reports.
 func (r *replay) hashState() string {
 	s := newSnapshot(false)

@@ -164,7 +164,7 @@ func (c *modelCopy) advance() {
 			}
 			c.results[fx.number] = fx.results[0].value.(string)
 		case fx.hash:
-			c.replay.compareState()
+			c.replay.hash = c.replay.hashState()
 		case fx.write:
 			if c.write, err = c.replay.snapshot(); err != nil {
 				c.t.Fatal(err)

@@ -125,9 +125,7 @@ func (f *machineCopy) noteBase() {
 
 // beginSnapshot takes a snapshot, and stores it in the background. Only run calls it, so the state does not change.
 func (f *machineCopy) beginSnapshot() {
-	unlock := f.lockForSnapshot()
-	s, err := f.replay.snapshot()
-	unlock()
+	s, err := f.takeSnapshot()
 	if err == nil && f.replay.states.areLinked {
 		err = f.verifyLinked(s)
 	}
@@ -153,17 +151,17 @@ func (f *machineCopy) verifyLinked(s *snapshot) error {
 	return err
 }
 
-// lockForSnapshot locks the state. Freeze may change it, for example to mark its parts as shared.
-func (f *machineCopy) lockForSnapshot() (unlock func()) {
-	if !f.replay.states.streams {
+// takeSnapshot takes a snapshot with the state locked. Freeze may change it, for example to mark its parts as shared.
+func (f *machineCopy) takeSnapshot() (*snapshot, error) {
+	if f.replay.states.streams {
+		defer f.move() // for callers in awaitIdle
+		f.mu.Lock()
+		defer f.mu.Unlock()
+	} else {
 		f.mu.RLock()
-		return f.mu.RUnlock
+		defer f.mu.RUnlock()
 	}
-	f.mu.Lock()
-	return func() {
-		f.mu.Unlock()
-		f.move() // for callers in awaitIdle
-	}
+	return f.replay.snapshot()
 }
 
 // checkRecorded refuses a snapshot that would restore another state, because it would replace the log. If only later
@@ -204,12 +202,8 @@ func (f *machineCopy) agree(ctx context.Context, at uint64) error {
 		if err := f.append(ctx, 0, proposal{}); err != nil {
 			return err
 		}
-		select {
-		case <-f.pass():
-		case <-f.ended:
-			return f.why()
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := f.await(ctx, f.pass()); err != nil {
+			return err
 		}
 	}
 	return errors.New("the programs have not agreed on the results of the operations before a snapshot")
@@ -268,9 +262,7 @@ const maxFirst = 3 * pieceBytes
 // and not with its own new state. That can be another one in a later release. A larger snapshot follows the
 // transaction.
 func (f *machineCopy) first() (writes []update.Write, err error) {
-	unlock := f.lockForSnapshot()
-	s, err := f.replay.snapshot()
-	unlock()
+	s, err := f.takeSnapshot()
 	if err == nil && s.write != nil {
 		err = s.write(s)
 		s.seal()

@@ -3,6 +3,7 @@
 package machines
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,14 +62,7 @@ func (f *logCopy) refuseOlder(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w while waiting for the end of an entry (%s)", err, refusal.Error())
 	}
-	select {
-	case <-f.queue.pass():
-	case <-f.ended:
-	case <-ctx.Done():
-	}
+	_ = f.await(ctx, f.queue.pass())
 	err = f.within(ctx, look)
-	if err != nil {
-		return err
-	}
-	return refusal
+	return cmp.Or(err, refusal)
 }

@@ -144,12 +144,9 @@ func (f *logCopy) warn(message string, reason error) {
 }
 
 // warnOnce is warn for a fact about the program's types. A space logs it once, however often it opens the machine.
-func (f *logCopy) warnOnce(message string, reason error) { f.space.warnOnce(f.name, message, reason) }
-
-func (s *Space) warnOnce(machine, message string, reason error) {
-	_, isKnown := s.warned.LoadOrStore([2]string{machine, fmt.Sprint(reason)}, true)
-	if !isKnown && reason != nil {
-		s.logLine(slog.LevelWarn, message, machine, reason)
+func (f *logCopy) warnOnce(message string, reason error) {
+	if _, isKnown := f.space.warned.LoadOrStore([2]string{f.name, reason.Error()}, true); !isKnown {
+		f.warn(message, reason)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/inbox"
 )
 
 // endKey marks the end of an update in the queue. Its position is the count of the progress. No entry of the log has
@@ -54,8 +55,7 @@ func (q *queue) Set(key, value []byte, version uint64, deleted bool) {
 		}
 	}
 	if !deleted {
-		e.value = make([]byte, len(value))
-		copy(e.value, value)
+		e.value = append(make([]byte, 0, len(value)), value...)
 	}
 	if q.copy && e.key != "" {
 		q.kept[e.key] = e
@@ -64,8 +64,8 @@ func (q *queue) Set(key, value []byte, version uint64, deleted bool) {
 	}
 }
 
-// show passes the entries of whole updates on, and counts them in p.
-func (q *queue) show(p *progress) {
+// show passes the entries of whole updates on, and counts them in p. It returns by how many bytes the copy is behind.
+func (q *queue) show(p *progress) (behind int) {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	isCopy := q.copy
@@ -102,7 +102,8 @@ func (q *queue) show(p *progress) {
 	if cap(q.fresh) > maxReused {
 		q.fresh = nil
 	}
-	poke(q.ready)
+	inbox.Wake(q.ready)
+	return q.bytes - q.copied
 }
 
 // pass returns a channel that closes when the goroutine that takes the entries has handled all that are here.
@@ -111,7 +112,7 @@ func (q *queue) pass() <-chan struct{} {
 	q.lock.Lock()
 	defer q.lock.Unlock()
 	q.waiting = append(q.waiting, logEntry{reached: func() { close(reached) }})
-	poke(q.ready)
+	inbox.Wake(q.ready)
 	return reached
 }
 
