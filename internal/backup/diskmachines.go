@@ -16,8 +16,11 @@ import (
 
 func diskMachineName(space, name string) string { return fmt.Sprintf("%q in space %q", name, space) }
 
-func diskMachinesText(names []string) string {
-	return fmt.Sprintf("%s (%s)", amount.Of(len(names), "disk machine"), list(names, len(names)))
+func diskMachinesText(names []string) string { return counted(names, "disk machine") }
+
+// counted returns the number of things, and their first names in parentheses.
+func counted(names []string, noun string) string {
+	return fmt.Sprintf("%s (%s)", amount.Of(len(names), noun), list(names, len(names)))
 }
 
 // Warning says which disk machines the export cannot save, and how to save them. It is empty if there are none.

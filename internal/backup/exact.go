@@ -77,12 +77,14 @@ func (b *backup) importExact(ctx context.Context, t Target, users *usersPlan, o 
 }
 
 // unchanged returns the error of an import that has failed before its first change.
-func unchanged(err error) error {
-	kind := dataclient.KindOf(err)
-	if kind == dataclient.Unknown { // only a check is in doubt
-		kind = dataclient.Failed
+func unchanged(err error) error { return fail(certainKind(err), "nothing was changed: %w", err) }
+
+// certainKind returns the kind of an error before the first change, where a request in doubt has changed nothing.
+func certainKind(err error) dataclient.Kind {
+	if kind := dataclient.KindOf(err); kind != dataclient.Unknown {
+		return kind
 	}
-	return fail(kind, "nothing was changed: %w", err)
+	return dataclient.Failed
 }
 
 // exact checks the content of the space for an exact import, and finds its size. machines says that the file
@@ -159,9 +161,7 @@ func (s *space) eachExact(ctx context.Context, stage string, machines []*machine
 }
 
 func exactEntry(l *datajson.Line, inStore bool) store.ExactEntry {
-	e := store.ExactEntry{Granted: l.Granted}
-	e.TTL = l.TTL
-	e.Lease = l.Lease
+	e := store.ExactEntry{Granted: l.Granted, TTL: l.TTL, Lease: l.Lease}
 	switch {
 	case l.Granted != 0:
 	case l.Counter != "":
@@ -185,10 +185,7 @@ func exactEntry(l *datajson.Line, inStore bool) store.ExactEntry {
 // appendExact appends the entries that write leaves.
 func (m *machine) appendExact(entries []store.ExactEntry) []store.ExactEntry {
 	add := func(object, key string, value []byte) {
-		e := store.ExactEntry{Kind: update.Log, Object: object}
-		e.Key = []byte(key)
-		e.Value = value
-		entries = append(entries, e)
+		entries = append(entries, store.ExactEntry{Kind: update.Log, Object: object, Key: []byte(key), Value: value})
 	}
 	add(m.name, update.BornKey, nil)
 	if m.version != nil {
@@ -298,11 +295,7 @@ func (x *exact) run(ctx context.Context, t Target, users *usersPlan) (revision i
 	}
 	if err != nil {
 		x.cancel(ctx, t)
-		kind := dataclient.KindOf(err)
-		if kind == dataclient.Unknown { // the commit is not in doubt
-			kind = dataclient.Failed
-		}
-		return 0, fail(kind, "%w\nthe space %q has its old data; repeat %s", err, x.name, advice.TheCommand)
+		return 0, fail(certainKind(err), "%w\nthe space %q has its old data; repeat %s", err, x.name, advice.TheCommand)
 	}
 	x.progress.Begin(fmt.Sprintf("replacing %.32q", x.name), 0)
 	a, err := t.Ask(ctx, x.request(&commit))
@@ -371,7 +364,7 @@ func (x *exact) summary(ctx context.Context, t Target, revision int64) string {
 	if x.begin.Machines {
 		return text + x.keptLogsSummary()
 	}
-	machines, _ := listMachines(ctx, t, x.name) // the import is done, whatever happens here
+	machines, _, _ := listMachines(ctx, t, x.name) // the import is done, whatever happens here
 	if len(machines) > 0 {
 		text += fmt.Sprintf("; kept %s, because only an export of all spaces has these: %s",
 			amount.Of(len(machines), "state machine"), list(machines, len(machines)))

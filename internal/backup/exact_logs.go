@@ -54,8 +54,7 @@ func (s *space) findLogs(ctx context.Context, t Target) (oldLogs, error) {
 			if err != nil {
 				return fail(dataclient.Failed, "the daemon's answer is invalid: %w", err)
 			}
-			e := store.ExactEntry{Kind: update.Log, Object: l.Map}
-			e.Key, e.Value = []byte(l.Key), l.Value
+			e := store.ExactEntry{Kind: update.Log, Object: l.Map, Key: []byte(l.Key), Value: l.Value}
 			sizes[strings.TrimSuffix(l.Map, update.SnapshotSuffix)] += e.Size(s.name)
 			if strings.HasPrefix(l.Key, "!") {
 				stored.add(&l)

@@ -215,7 +215,10 @@ func TestExactImportBesidePrograms(t *testing.T) {
 		if readTally(t, o) != want || must(o.Do(ctx, ""))(t) != 26 {
 			t.Errorf("the state machine has %d operations, want %d", readTally(t, o).N, want.N)
 		}
-		machines := must(listMachines(ctx, s, "main"))(t)
+		machines, _, err := listMachines(ctx, s, "main")
+		if err != nil {
+			t.Fatal(err)
+		}
 		if len(machines) != 1 {
 			t.Errorf("the space has the state machines %q", machines)
 		}

@@ -87,7 +87,8 @@ type backup struct {
 
 // newBackup returns an empty backup. Close its spool after the import.
 func newBackup(o *ImportOptions) *backup {
-	return &backup{named: map[string]bool{}, spool: newSpool(o), progress: o.Progress}
+	s := &spool{limit: cmp.Or(o.spoolBytes, spoolBytes)}
+	return &backup{named: map[string]bool{}, spool: s, progress: o.Progress}
 }
 
 // read reads a whole backup, and checks it. An edited one may lack its last line, or have a wrong one.
@@ -296,11 +297,8 @@ func parseEnd(line []byte, n int) (e end, err error) {
 // finish checks the last line.
 func (b *backup) finish(line []byte, n int, sum string) error {
 	e, err := parseEnd(line, n)
-	if err != nil {
-		return err
-	}
-	if e.Entries != b.entries || e.Sum != sum {
+	if err == nil && (e.Entries != b.entries || e.Sum != sum) {
 		return errChecksum
 	}
-	return nil
+	return err
 }

@@ -4,7 +4,6 @@ package backup
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"os"
 
@@ -66,5 +65,3 @@ func (s *spool) close() {
 		_ = s.file.Close() // the import has finished with its content
 	}
 }
-
-func newSpool(o *ImportOptions) *spool { return &spool{limit: cmp.Or(o.spoolBytes, spoolBytes)} }

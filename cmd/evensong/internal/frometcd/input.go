@@ -147,7 +147,7 @@ func readDatabase(ctx context.Context, f *os.File, ignoresChecksum bool, progres
 	}
 	defer db.Close()
 	progress.Begin("checking the snapshot", d.size)
-	err = checkPages(ctx, d.file) // with the lock, no etcd changes them
+	err = walkPages(ctx, d.file, 0, nil) // with the lock, no etcd changes them
 	if err != nil {
 		return err
 	}

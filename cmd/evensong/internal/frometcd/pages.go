@@ -130,10 +130,8 @@ type tree struct {
 	visit func(key, value []byte) error // not nil: it gets each row
 }
 
-// checkPages returns an error unless bbolt can read all buckets safely, and finds each key by a search.
-func checkPages(ctx context.Context, f file) error { return walkPages(ctx, f, 0, nil) }
-
-// walkPages checks the bucket with a root page, and calls visit for its rows. Zero means the database's root.
+// walkPages calls visit for the rows of the bucket with a root page. Zero means the database's root. It returns an
+// error unless bbolt can read the bucket safely, and finds each key by a search.
 func walkPages(ctx context.Context, f file, root uint64, visit func(key, value []byte) error) error {
 	m, err := readMeta(f, f.size)
 	if err != nil {
