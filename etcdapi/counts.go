@@ -5,6 +5,7 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -59,10 +60,7 @@ func (s *server) countEnd(r *request, start time.Duration, err error) {
 		r.client.listed.Streams.Add(-1)
 	} else {
 		took := time.Since(s.began) - start
-		i := 0
-		for i < len(handlingBounds) && took > handlingBounds[i] {
-			i++
-		}
+		i, _ := slices.BinarySearch(handlingBounds[:], took)
 		counts.buckets[i].Add(1)
 		counts.took.Add(int64(took))
 	}

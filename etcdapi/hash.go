@@ -14,7 +14,7 @@ import (
 
 // HashKV hashes the keys at a revision, like an etcd that is compacted at that revision. It omits the history. The
 // daemons compact theirs without a request, so two answers under load would rarely cover the same history.
-func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
+func (s *server) HashKV(ctx context.Context, r *pb.HashKVRequest) (*pb.HashKVResponse, error) {
 	out := &pb.HashKVResponse{}
 	revision := max(r.Revision, 0)
 	err := s.withDump(ctx, revision, func(c *dataserver.Call) error {
@@ -31,7 +31,7 @@ func (s *maintenanceServer) HashKV(ctx context.Context, r *pb.HashKVRequest) (*p
 }
 
 // Hash hashes the content of a snapshot: keys, leases, users and roles.
-func (s *maintenanceServer) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
+func (s *server) Hash(ctx context.Context, _ *pb.HashRequest) (*pb.HashResponse, error) {
 	out := &pb.HashResponse{}
 	err := s.withDump(ctx, 0, func(c *dataserver.Call) (err error) {
 		out.Header = s.header(c)

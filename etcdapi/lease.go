@@ -17,16 +17,10 @@ import (
 
 const leastTTL = 2 // seconds
 
-type leaseServer struct {
-	pb.UnimplementedLeaseServer
-	*server
-	renewals renewals
-}
-
 func seconds(d time.Duration) int64 { return int64(d / time.Second) }
 
 // LeaseGrant makes a lease.
-func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+func (s *server) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if r.TTL > seconds(update.MaxTTL) {
 		return nil, cmp.Or(s.require(ctx, dataserver.NeedLogin), rpctypes.ErrGRPCLeaseTTLTooLarge)
 	}
@@ -40,7 +34,7 @@ func (s *leaseServer) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 }
 
 // LeaseRevoke ends a lease with its keys.
-func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+func (s *server) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
 	c, err := s.update(ctx, data.StoreUpdate{Do: data.StoreRevoke, Lease: r.ID})
 	if err != nil {
 		return nil, err
@@ -49,7 +43,7 @@ func (s *leaseServer) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 }
 
 // LeaseTimeToLive describes a lease.
-func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (
+func (s *server) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (
 	*pb.LeaseTimeToLiveResponse, error,
 ) {
 	c := &dataserver.Call{Do: dataserver.CallLease, Update: data.StoreUpdate{Lease: r.ID}, WithKeys: r.Keys}
@@ -64,7 +58,7 @@ func (s *leaseServer) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 }
 
 // LeaseLeases lists the leases.
-func (s *leaseServer) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+func (s *server) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
 	c := &dataserver.Call{Do: dataserver.CallLeases}
 	if err := s.do(ctx, c); err != nil {
 		return nil, err

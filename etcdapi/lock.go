@@ -81,7 +81,7 @@ func (s *server) lineUp(ctx context.Context, r *electionpb.CampaignRequest, isLo
 	line := lineOf(r.Name)
 	me := &electionpb.LeaderKey{Name: r.Name, Lease: r.Lease}
 	if me.Lease == 0 {
-		l, err := (&leaseServer{server: s}).LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultTTL})
+		l, err := s.LeaseGrant(ctx, &pb.LeaseGrantRequest{TTL: defaultTTL})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -249,19 +249,14 @@ func (s *server) proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (*
 	return header, err
 }
 
-type lockServer struct {
-	lockpb.UnimplementedLockServer
-	*server
-}
-
 // Lock waits for a lock.
-func (s *lockServer) Lock(ctx context.Context, r *lockpb.LockRequest) (*lockpb.LockResponse, error) {
+func (s *server) Lock(ctx context.Context, r *lockpb.LockRequest) (*lockpb.LockResponse, error) {
 	me, header, err := s.lineUp(ctx, &electionpb.CampaignRequest{Name: r.Name, Lease: r.Lease}, true)
 	return &lockpb.LockResponse{Header: header, Key: me.GetKey()}, err
 }
 
 // Unlock deletes the key of a lock.
-func (s *lockServer) Unlock(ctx context.Context, r *lockpb.UnlockRequest) (*lockpb.UnlockResponse, error) {
+func (s *server) Unlock(ctx context.Context, r *lockpb.UnlockRequest) (*lockpb.UnlockResponse, error) {
 	op, err := deleteOp(&pb.DeleteRangeRequest{Key: r.Key})
 	if err != nil {
 		return nil, err
@@ -270,13 +265,8 @@ func (s *lockServer) Unlock(ctx context.Context, r *lockpb.UnlockRequest) (*lock
 	return &lockpb.UnlockResponse{Header: header}, err
 }
 
-type electionServer struct {
-	electionpb.UnimplementedElectionServer
-	*server
-}
-
 // Campaign waits until the caller leads.
-func (s *electionServer) Campaign(ctx context.Context, r *electionpb.CampaignRequest) (
+func (s *server) Campaign(ctx context.Context, r *electionpb.CampaignRequest) (
 	*electionpb.CampaignResponse, error,
 ) {
 	me, header, err := s.lineUp(ctx, r, false)
@@ -284,7 +274,7 @@ func (s *electionServer) Campaign(ctx context.Context, r *electionpb.CampaignReq
 }
 
 // Proclaim changes the value of the leader.
-func (s *electionServer) Proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (
+func (s *server) Proclaim(ctx context.Context, r *electionpb.ProclaimRequest) (
 	*electionpb.ProclaimResponse, error,
 ) {
 	header, err := s.proclaim(ctx, r)
@@ -292,7 +282,7 @@ func (s *electionServer) Proclaim(ctx context.Context, r *electionpb.ProclaimReq
 }
 
 // Resign lets the next candidate lead.
-func (s *electionServer) Resign(ctx context.Context, r *electionpb.ResignRequest) (*electionpb.ResignResponse, error) {
+func (s *server) Resign(ctx context.Context, r *electionpb.ResignRequest) (*electionpb.ResignResponse, error) {
 	header, err := s.resign(ctx, r.Leader)
 	return &electionpb.ResignResponse{Header: header}, err
 }
@@ -312,7 +302,7 @@ func (s *server) leader(ctx context.Context, r *electionpb.LeaderRequest, at int
 }
 
 // Leader returns the key of the leader.
-func (s *electionServer) Leader(ctx context.Context, r *electionpb.LeaderRequest) (*electionpb.LeaderResponse, error) {
+func (s *server) Leader(ctx context.Context, r *electionpb.LeaderRequest) (*electionpb.LeaderResponse, error) {
 	out, err := s.leader(ctx, r, 0)
 	if err == nil && out.Kv == nil {
 		return nil, errNoLeader
@@ -321,7 +311,7 @@ func (s *electionServer) Leader(ctx context.Context, r *electionpb.LeaderRequest
 }
 
 // Observe sends the key of the leader, and again after each change of it.
-func (s *electionServer) Observe(r *electionpb.LeaderRequest, stream electionpb.Election_ObserveServer) error {
+func (s *server) Observe(r *electionpb.LeaderRequest, stream electionpb.Election_ObserveServer) error {
 	ctx := stream.Context()
 	var sent *mvccpb.KeyValue
 	for at := int64(0); ; {

@@ -226,7 +226,7 @@ func (r *request) end() {
 }
 
 // advice names the replacement of a method, by the beginning of its name. The first match counts.
-var advice = []struct{ prefix, text string }{
+var advice = [][2]string{
 	{"Cluster/", `daemons join by their configuration; change the voters with "evensong data voters"`},
 	{"Maintenance/MoveLeader", `the daemons have no leader; to take one out, use "evensong drain"`},
 	{"Maintenance/Downgrade", `the data format version can only rise; see "evensong data upgrade"`},
@@ -237,9 +237,6 @@ var advice = []struct{ prefix, text string }{
 // unserved returns the error for a method that the port does not serve.
 func unserved(name string) error {
 	short := strings.TrimPrefix(name, "/etcdserverpb.")
-	i := 0
-	for !strings.HasPrefix(short, advice[i].prefix) {
-		i++
-	}
-	return status.Errorf(codes.Unimplemented, "Evensong does not serve %s: %s", short, advice[i].text)
+	i := slices.IndexFunc(advice, func(a [2]string) bool { return strings.HasPrefix(short, a[0]) })
+	return status.Errorf(codes.Unimplemented, "Evensong does not serve %s: %s", short, advice[i][1])
 }

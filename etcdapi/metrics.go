@@ -4,7 +4,6 @@ package etcdapi
 
 import (
 	"context"
-	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -22,7 +21,7 @@ import (
 const scrapeTime = 2 * healthTime
 
 func (s *server) newMetricsHandler() http.Handler {
-	scrapes := &scrape.Handler{Collect: collector{s}.collect} // a compressor would take a megabyte outside the budget
+	scrapes := &scrape.Handler{Collect: s.collect} // a compressor would take a megabyte outside the budget
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		control := http.NewResponseController(w)
 		_ = control.SetWriteDeadline(time.Now().Add(scrapeTime))
@@ -32,19 +31,17 @@ func (s *server) newMetricsHandler() http.Handler {
 	})
 }
 
-// collector reads the counters and the daemon's state for each scrape.
-type collector struct{ *server }
-
-func (c collector) collect(_ context.Context, set scrape.Set) error {
-	ctx, cancel := context.WithTimeout(c.running, healthTime)
+// collect reads the counters and the daemon's state for each scrape.
+func (s *server) collect(_ context.Context, set scrape.Set) error {
+	ctx, cancel := context.WithTimeout(s.running, healthTime)
 	defer cancel()
 	out := series{set: set}
-	c.collectStore(ctx, out)
-	c.collectDaemon(ctx, out)
+	s.collectStore(ctx, out)
+	s.collectDaemon(ctx, out)
 	out.counter("etcd_network_client_grpc_received_bytes_total", "Bytes of messages from clients.",
-		c.counts.received.Load())
-	out.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages to clients.", c.counts.sent.Load())
-	for name, m := range c.methods {
+		s.counts.received.Load())
+	out.counter("etcd_network_client_grpc_sent_bytes_total", "Bytes of messages to clients.", s.counts.sent.Load())
+	for name, m := range s.methods {
 		m.collect(name, out)
 	}
 	set.AddProcess()
@@ -52,34 +49,34 @@ func (c collector) collect(_ context.Context, set scrape.Set) error {
 }
 
 // collectStore sends the values that Status and Alarm report.
-func (c collector) collectStore(ctx context.Context, out series) {
-	call, err := c.askCopy(ctx)
+func (s *server) collectStore(ctx context.Context, out series) {
+	call, err := s.askCopy(ctx)
 	out.gauge("etcd_server_has_leader", "1 while the daemon has a copy and a quorum.",
-		bit(err == nil && call.Status.Err == nil))
+		numberOf(err == nil && call.Status.Err == nil))
 	out.counter("etcd_server_leader_changes_seen_total", "Changes of the member that Status calls the leader.",
-		c.counts.leaderChanges.Load())
+		s.counts.leaderChanges.Load())
 	out.counter("etcd_server_proposals_failed_total", "Writes of this port that did not commit in time.",
-		c.counts.failedUpdates.Load())
+		s.counts.failedUpdates.Load())
 	out.counter("evensong_etcd_unsent_writes_total", "Writes of this port that ended unsent under overload.",
-		c.counts.unsentUpdates.Load())
+		s.counts.unsentUpdates.Load())
 	if err != nil {
 		return
 	}
 	st := call.Status
-	out.gauge("etcd_server_proposals_pending", "Writes of this daemon that wait for their commit.", st.Pending)
+	out.gauge("etcd_server_proposals_pending", "Writes of this daemon that wait for their commit.",
+		int64(st.Pending))
 	out.counter("etcd_server_proposals_applied_total", "Updates of the replicated data that are applied.",
 		uint64(st.Index))
-	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the keys, the leases and the history.", st.Bytes)
-	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same size: the store has no holes.", st.Bytes)
-	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.",
-		int(min(st.Limit, math.MaxInt)))
-	out.labels = scrape.Labels{"server_id": strconv.FormatUint(c.memberID, 16), "alarm_type": "NOSPACE"}
-	out.gauge("etcd_debugging_server_alarms", "1 while the store is full.", bit(st.Full != ""))
+	out.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the keys, the leases and the history.", int64(st.Bytes))
+	out.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "The same size: the store has no holes.", int64(st.Bytes))
+	out.gauge("etcd_server_quota_backend_bytes", "That size plus the room that DataLimit has left.", st.Limit)
+	out.labels = scrape.Labels{"server_id": strconv.FormatUint(s.memberID, 16), "alarm_type": "NOSPACE"}
+	out.gauge("etcd_debugging_server_alarms", "1 while the store is full.", numberOf(st.Full != ""))
 }
 
 // collectDaemon sends the values that the daemon's own metrics have under other names.
-func (c collector) collectDaemon(ctx context.Context, out series) {
-	st, err := c.Admin.Status(ctx)
+func (s *server) collectDaemon(ctx context.Context, out series) {
+	st, err := s.Admin.Status(ctx)
 	if err != nil { // etcd_server_has_leader reports a daemon that does not answer
 		return
 	}
@@ -137,7 +134,7 @@ type series struct {
 	labels scrape.Labels
 }
 
-func (s series) gauge(name, help string, v int) {
+func (s series) gauge(name, help string, v int64) {
 	s.set.Gauge(name, help, s.labels, float64(v))
 }
 
@@ -147,12 +144,4 @@ func (s series) counter(name, help string, v uint64) {
 
 func (s series) histogram(name, help string, count uint64, seconds float64, upTo map[float64]uint64) {
 	s.set.Histogram(name, help, s.labels, count, seconds, upTo)
-}
-
-// bit returns 1 for true, and 0 for false.
-func bit(yes bool) int {
-	if yes {
-		return 1
-	}
-	return 0
 }

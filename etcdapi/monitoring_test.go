@@ -175,10 +175,10 @@ func TestFullStore(t *testing.T) {
 		t.Helper()
 		alarms := must(maintenance.Alarm(r.ctx, &pb.AlarmRequest{})).Alarms
 		errs := must(maintenance.Status(r.ctx, &pb.StatusRequest{})).Errors
-		if len(alarms) != bit(isFull) || strings.Contains(fmt.Sprint(errs), "alarm:NOSPACE") != isFull {
+		if len(alarms) != int(numberOf(isFull)) || strings.Contains(fmt.Sprint(errs), "alarm:NOSPACE") != isFull {
 			t.Errorf("full %v: alarms %v, errors %q", isFull, alarms, errs)
 		}
-		r.wantMetric(float64(bit(isFull)), "etcd_debugging_server_alarms", "NOSPACE")
+		r.wantMetric(float64(numberOf(isFull)), "etcd_debugging_server_alarms", "NOSPACE")
 		if got := must(r.admin().Status(r.ctx)).Data.Full; got != isFull {
 			t.Errorf("full %v: the daemon's status says %v", isFull, got)
 		}

@@ -58,7 +58,7 @@ type renewed struct {
 }
 
 // LeaseKeepAlive renews leases.
-func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
+func (s *server) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error {
 	ctx, fail := context.WithCancelCause(stream.Context())
 	defer fail(nil)
 	k := &keepAlive{room: make(chan struct{}, 1), renewed: make(chan renewed, 1)}
@@ -91,7 +91,7 @@ func (s *leaseServer) LeaseKeepAlive(stream pb.Lease_LeaseKeepAliveServer) error
 }
 
 // receiveRenewals reads the requests of a stream until the client has sent all.
-func (s *leaseServer) receiveRenewals(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, k *keepAlive) error {
+func (s *server) receiveRenewals(ctx context.Context, stream pb.Lease_LeaseKeepAliveServer, k *keepAlive) error {
 	for {
 		r, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -123,7 +123,7 @@ func (s *leaseServer) receiveRenewals(ctx context.Context, stream pb.Lease_Lease
 }
 
 // changeStream changes a stream under the lock. If the stream is not busy then, it begins to wait, or ends.
-func (s *leaseServer) changeStream(k *keepAlive, change func()) {
+func (s *server) changeStream(k *keepAlive, change func()) {
 	q := &s.renewals
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -143,7 +143,7 @@ func (s *leaseServer) changeStream(k *keepAlive, change func()) {
 }
 
 // renewAll makes updates while streams wait. The updates belong to no stream, so the end of a stream cancels none.
-func (s *leaseServer) renewAll() {
+func (s *server) renewAll() {
 	for {
 		batches := s.renewals.take()
 		if len(batches) == 0 {
@@ -162,7 +162,7 @@ func (s *leaseServer) renewAll() {
 }
 
 // renew makes the update of a batch, and gives each stream its part of the result.
-func (s *leaseServer) renew(b *renewalBatch) {
+func (s *server) renew(b *renewalBatch) {
 	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: data.StoreUpdate{Do: data.StoreRenew, Leases: b.ids}}
 	c.Pass = b.pass
 	err := s.carryOut(s.running, c, 0)

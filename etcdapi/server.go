@@ -52,6 +52,8 @@ const (
 // packages data and dataserver; this package only checks and converts.
 type server struct {
 	*setup.EtcdPort
+	unimplemented
+	renewals renewals
 	log      *slog.Logger
 	memberID uint64
 	watching *watching
@@ -84,6 +86,17 @@ type server struct {
 	running    context.Context            // ends with the daemon
 	open       context.Context            // ends before that, when the daemon drains or leaves
 	gone       context.Context            // ends when the daemon will answer no more calls; its cause says why
+}
+
+// unimplemented answers the methods of the services that server lacks.
+type unimplemented struct {
+	pb.UnimplementedWatchServer
+	pb.UnimplementedLeaseServer
+	pb.UnimplementedClusterServer
+	pb.UnimplementedMaintenanceServer
+	pb.UnimplementedAuthServer
+	lockpb.UnimplementedLockServer
+	electionpb.UnimplementedElectionServer
 }
 
 // A logLimit keeps clients from filling the log with one kind of line.
@@ -129,13 +142,13 @@ func (s *server) serve() {
 	json.Handler = refuseReboundPages(json.Handler)
 	s.addHTTP2(json)
 	s.RegisterService(s.kvService(), nil)
-	pb.RegisterWatchServer(s, &watchServer{server: s})
-	pb.RegisterLeaseServer(s, &leaseServer{server: s})
-	pb.RegisterClusterServer(s, &clusterServer{server: s})
-	pb.RegisterMaintenanceServer(s, &maintenanceServer{server: s})
-	pb.RegisterAuthServer(s, &authServer{server: s})
-	lockpb.RegisterLockServer(s, &lockServer{server: s})
-	electionpb.RegisterElectionServer(s, &electionServer{server: s})
+	pb.RegisterWatchServer(s, s)
+	pb.RegisterLeaseServer(s, s)
+	pb.RegisterClusterServer(s, s)
+	pb.RegisterMaintenanceServer(s, s)
+	pb.RegisterAuthServer(s, s)
+	lockpb.RegisterLockServer(s, s)
+	electionpb.RegisterElectionServer(s, s)
 	grpc_health_v1.RegisterHealthServer(s, checks)
 
 	var side sync.WaitGroup

@@ -34,7 +34,7 @@ const (
 const snapshotPatience = time.Minute
 
 // Snapshot sends the keys, leases, users and roles as a snapshot of etcd.
-func (s *maintenanceServer) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
+func (s *server) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
 	ctx := stream.Context()
 	err := acquire(ctx, s.dumping.files, 1)
 	if err != nil {

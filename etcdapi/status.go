@@ -185,13 +185,8 @@ func (s *server) followStatus(m *majority) error {
 	}
 }
 
-type clusterServer struct {
-	pb.UnimplementedClusterServer
-	*server
-}
-
 // MemberList lists the daemons with a port.
-func (s *clusterServer) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+func (s *server) MemberList(ctx context.Context, r *pb.MemberListRequest) (*pb.MemberListResponse, error) {
 	if r.Linearizable {
 		if err := s.carryOut(ctx, &dataserver.Call{Do: dataserver.CallRead}, 0); err != nil {
 			return nil, err
@@ -232,11 +227,6 @@ func memberOf(p update.Port, known []api.Member) *pb.Member {
 	return m
 }
 
-type maintenanceServer struct {
-	pb.UnimplementedMaintenanceServer
-	*server
-}
-
 // awaitCopy is askCopy after the wait for the store of a new port.
 func (s *server) awaitCopy(ctx context.Context) (*dataserver.Call, error) {
 	err := s.awaitStart(ctx)
@@ -247,7 +237,7 @@ func (s *server) awaitCopy(ctx context.Context) (*dataserver.Call, error) {
 }
 
 // Status describes this daemon.
-func (s *maintenanceServer) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (s *server) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
 	c, err := s.awaitCopy(ctx)
 	if err != nil {
 		return nil, err
@@ -280,7 +270,7 @@ func (s *server) alarms(st *dataserver.PortStatus) []*pb.AlarmMember {
 }
 
 // Alarm lists the alarms. No client raises or disarms one: NOSPACE lasts as long as the store is full.
-func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+func (s *server) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
 		return nil, unserved(pb.Maintenance_Alarm_FullMethodName)
 	}
@@ -300,7 +290,7 @@ func (s *maintenanceServer) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.
 }
 
 // Defragment waits until the compacted history is gone. The store has no file with holes.
-func (s *maintenanceServer) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+func (s *server) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
 	c, err := s.awaitCopy(ctx)
 	if err != nil {
 		return nil, err

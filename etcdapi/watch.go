@@ -13,12 +13,8 @@ import (
 
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
+	"evensong/internal/shared/inbox"
 )
-
-type watchServer struct {
-	pb.UnimplementedWatchServer
-	*server
-}
 
 // A watchSender sends the notices of a stream to its client.
 type watchSender struct {
@@ -28,7 +24,7 @@ type watchSender struct {
 }
 
 // Watch serves a stream of watchers. It goes on when the client has closed its sending side.
-func (s *watchServer) Watch(stream pb.Watch_WatchServer) error {
+func (s *server) Watch(stream pb.Watch_WatchServer) error {
 	opened, err := s.openStream(stream.Context())
 	if err != nil {
 		return err
@@ -93,7 +89,7 @@ func (w *watchStream) receive(stream pb.Watch_WatchServer) {
 		waiting.Add(weight)
 		isOpen := w.ask(r, func() {
 			waiting.Add(-weight)
-			signal(taken)
+			inbox.Wake(taken)
 		})
 		if !isOpen {
 			return

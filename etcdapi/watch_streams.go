@@ -18,6 +18,7 @@ import (
 	"evensong/internal/proto/access"
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/server/setup"
+	"evensong/internal/shared/inbox"
 )
 
 // watching has the streams of watchers of a port.
@@ -90,7 +91,7 @@ func (s *server) openStream(ctx context.Context) (*watchStream, error) {
 	w.pollEnded = func() { all.addPolled(w) }
 	w.users.Store(1)
 	w.release()
-	signal(w.wake) // the daemon may have gone, or the rules may have changed, before the stream was listed
+	inbox.Wake(w.wake) // the daemon may have gone, or the rules may have changed, before the stream was listed
 	return w, nil
 }
 
@@ -107,17 +108,8 @@ func (w *watchStream) close() {
 func (w *watchStream) end(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.err == nil {
-		w.err = err
-	}
-	signal(w.wake)
-}
-
-func signal(wake chan<- struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
+	w.err = cmp.Or(w.err, err)
+	inbox.Wake(w.wake)
 }
 
 // give passes a call to the daemon, unless the stream has ended. It reports whether it passed the call.
@@ -198,7 +190,7 @@ func (w *watchStream) release() {
 	w.missed = nil
 	isOpen := w.give(&w.poll, w.pollEnded)
 	if !isOpen {
-		signal(w.wake)
+		inbox.Wake(w.wake)
 	}
 }
 
@@ -209,7 +201,7 @@ func (all *watching) addPolled(w *watchStream) {
 	isFirst := len(all.polled) == 1
 	all.polledMu.Unlock()
 	if isFirst {
-		signal(all.wake)
+		inbox.Wake(all.wake)
 	}
 }
 
@@ -235,7 +227,7 @@ func (s *server) wakeStreams() {
 			isSent := w.sendDirectly()
 			if !isSent {
 				w.isPolled.Store(true)
-				signal(w.wake)
+				inbox.Wake(w.wake)
 			}
 			if i%burst == burst-1 {
 				runtime.Gosched()
@@ -275,6 +267,6 @@ func (all *watching) wakeAll() {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	for w := range all.streams {
-		signal(w.wake)
+		inbox.Wake(w.wake)
 	}
 }
