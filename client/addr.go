@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"strconv"
@@ -25,10 +26,7 @@ type endpoint struct {
 // parseAddress parses the addresses of client-protocol 1.3, and a few more forms. Unlike the C library it refuses
 // ports above 65535. prefix is the scheme that stood before addr, or empty. Errors repeat it in their advice.
 func parseAddress(prefix, addr, goos string) (endpoint, error) {
-	s := strings.TrimRight(addr, " \t")
-	if s == "" {
-		s = DefaultAddress
-	}
+	s := cmp.Or(strings.TrimRight(addr, " \t"), DefaultAddress)
 	if path, ok := strings.CutPrefix(s, "unix:"); ok {
 		if path == "" {
 			return endpoint{}, fmt.Errorf("unix: needs a socket path, such as %sunix:/tmp/4803", insecure(prefix))
@@ -43,15 +41,11 @@ func parseAddress(prefix, addr, goos string) (endpoint, error) {
 		if host == "" {
 			return endpoint{}, fmt.Errorf("no host after the @; for the daemon on this machine, use %s", here(prefix, port))
 		}
-		n, err := parsePort(port)
-		if err != nil {
-			return endpoint{}, err
-		}
-		return endpoint{"tcp", net.JoinHostPort(host, n)}, nil
+		return tcpEndpoint(host, port)
 	}
 	if n, err := parsePort(s); err == nil {
 		if goos == "windows" {
-			return endpoint{"tcp", net.JoinHostPort("localhost", n)}, nil
+			return tcpEndpoint("localhost", n)
 		}
 		return endpoint{"unix", socketFolder + n}, nil
 	} else if isDigits(s) {
@@ -73,6 +67,10 @@ func parseAddress(prefix, addr, goos string) (endpoint, error) {
 	case err != nil || port == "":
 		return endpoint{}, fmt.Errorf("the port is missing; use %s@%s", DefaultAddress, strings.TrimSuffix(s, ":"))
 	}
+	return tcpEndpoint(host, port)
+}
+
+func tcpEndpoint(host, port string) (endpoint, error) {
 	n, err := parsePort(port)
 	if err != nil {
 		return endpoint{}, err

@@ -4,6 +4,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,10 +41,7 @@ import (
 //   - [ErrAuth]: authentication failed, or one side rejected the other's certificate.
 //   - [ErrQuota]: the daemon accepts no more sessions. Dial another daemon.
 func Dial(ctx context.Context, addr string, opts ...Option) (*Conn, error) {
-	op := "dial " + addr
-	if addr == "" {
-		op = "dial " + DefaultAddress
-	}
+	op := "dial " + cmp.Or(addr, DefaultAddress)
 	where, native := strings.CutPrefix(addr, scheme)
 	secure := false
 	if !native {

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"evensong/internal/proto/evs"
 )
 
 // Event is what a session receives. It is one of these types:
@@ -98,13 +100,13 @@ type Cause uint8
 
 const (
 	// CausedByJoin means that View.Joined joined the group.
-	CausedByJoin Cause = iota + 1
+	CausedByJoin = Cause(evs.CausedByJoin)
 	// CausedByLeave means that View.Left left the group.
-	CausedByLeave
+	CausedByLeave = Cause(evs.CausedByLeave)
 	// CausedByDisconnect means that the session of View.Disconnected ended.
-	CausedByDisconnect
+	CausedByDisconnect = Cause(evs.CausedByDisconnect)
 	// CausedByNetwork means that daemons crashed, lost contact or reconnected. Several members can have changed.
-	CausedByNetwork
+	CausedByNetwork = Cause(evs.CausedByNetwork)
 )
 
 var causeNames = [...]string{CausedByJoin: "join", CausedByLeave: "leave", CausedByDisconnect: "disconnect", CausedByNetwork: "network"}
@@ -154,6 +156,20 @@ func (v *View) String() string {
 		cause += " (" + d + ")"
 	}
 	return fmt.Sprintf("view %v of %s after %s: %s", v.ID, v.Group, cause, strings.Join(v.Members, " "))
+}
+
+// setCause sets Cause, and the field for the member that has changed.
+func (v *View) setCause(cause evs.Cause, changed string) {
+	v.Cause = Cause(cause)
+	switch v.Cause {
+	case CausedByJoin:
+		v.Joined = changed
+	case CausedByLeave:
+		v.Left = changed
+	case CausedByDisconnect:
+		v.Disconnected = changed
+	case CausedByNetwork:
+	}
 }
 
 // Rank returns the index of a private group in Members, or -1 if it is not there. All members compute the same ranks,

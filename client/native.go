@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -331,13 +332,12 @@ func (c *Conn) beat() {
 	if c.native == nil || c.native.ping == 0 {
 		return
 	}
-	tick := time.NewTicker(c.native.ping / 2)
-	defer tick.Stop()
+	tick := time.Tick(c.native.ping / 2)
 	for {
 		select {
 		case <-c.writerDone:
 			return
-		case <-tick.C:
+		case <-tick:
 		}
 		c.native.sentSize = c.out.hurry(func(buf []byte, accepted uint64) []byte {
 			if accepted != c.native.sentSize {
@@ -416,9 +416,7 @@ func (s *nativeSession) answer(number uint32, a answer) bool {
 func (s *nativeSession) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.err == nil {
-		s.err = err
-	}
+	s.err = cmp.Or(s.err, err)
 	for n, ch := range s.asked {
 		delete(s.asked, n)
 		ch <- answer{err: s.err}

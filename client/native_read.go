@@ -193,21 +193,14 @@ func (r *reader) nativeReject(i *frame.NativeRejectInfo) Event {
 
 func newNativeView(v *frame.NativeViewInfo) *View {
 	ev := &View{Group: v.Group, ID: ViewID(v.ID), Members: v.Members, Detail: Detail(v.Detail), Mine: int(v.Mine)}
-	switch v.Cause {
-	case evs.CausedByJoin:
-		ev.Cause, ev.Joined = CausedByJoin, v.Changed
-	case evs.CausedByLeave:
-		ev.Cause, ev.Left = CausedByLeave, v.Changed
-	case evs.CausedByDisconnect:
-		ev.Cause, ev.Disconnected = CausedByDisconnect, v.Changed
-	case evs.CausedByNetwork:
-		ev.Cause = CausedByNetwork
-		ev.VSSets = make([][]string, v.Sets)
-		for i, m := range v.Members {
-			ev.VSSets[v.SetOf[i]] = append(ev.VSSets[v.SetOf[i]], m)
-		}
+	ev.setCause(v.Cause, v.Changed)
+	if ev.Cause != CausedByNetwork {
+		ev.VSSets = [][]string{{v.Changed}}
 		return ev
 	}
-	ev.VSSets = [][]string{{v.Changed}}
+	ev.VSSets = make([][]string, v.Sets)
+	for i, m := range v.Members {
+		ev.VSSets[v.SetOf[i]] = append(ev.VSSets[v.SetOf[i]], m)
+	}
 	return ev
 }

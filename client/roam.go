@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"evensong/internal/shared/datalink"
 	"evensong/internal/shared/jitter"
 )
 
@@ -42,9 +43,8 @@ type Roamer struct {
 	mu     sync.Mutex
 	addrs  []string // given, then learned
 	given  int
-	at     int    // index of the present or last daemon in addrs
-	conn   *Conn  // nil: none at present
-	lost   string // address of the lost session, until Next returns Moved
+	at     int   // index of the present or last daemon in addrs
+	conn   *Conn // nil: none at present
 	wants  []string
 	queue  []Event // events that Next returns first
 	closed bool
@@ -97,7 +97,7 @@ func Roam(ctx context.Context, addrs []string, opts ...Option) (*Roamer, error) 
 	}
 	opts = append(slices.Clip(opts), func(o *options) { o.roams = true })
 	r := &Roamer{opts: opts, addrs: slices.Clone(addrs), given: len(addrs)}
-	var errs roamError
+	var errs datalink.DialErrors
 	for i, a := range r.addrs {
 		c, err := Dial(ctx, a, opts...)
 		if err == nil {
@@ -112,18 +112,6 @@ func Roam(ctx context.Context, addrs []string, opts ...Option) (*Roamer, error) 
 		return nil, errs[0]
 	}
 	return nil, errs
-}
-
-// roamError has the error of each address, in the order of the attempts.
-type roamError []error
-
-func (e roamError) Error() string { return errors.Join(e...).Error() }
-
-// Unwrap returns the last error first, so that errors.AsType finds it.
-func (e roamError) Unwrap() []error {
-	errs := slices.Clone(e)
-	slices.Reverse(errs)
-	return errs
 }
 
 // Conn returns the current session, or nil while there is none. Do not close it or receive from it.
@@ -228,8 +216,8 @@ func (r *Roamer) Next(ctx context.Context) (Event, error) {
 		}
 		// A lost session releases its resources itself. Abort would make concurrent calls return ErrClosed.
 		r.mu.Lock()
-		r.conn, r.lost = nil, r.addrs[r.at]
-		l := &Lost{Address: r.lost, Err: err}
+		r.conn = nil
+		l := &Lost{Address: r.addrs[r.at], Err: err}
 		r.mu.Unlock()
 		return l, nil
 	}
@@ -272,9 +260,7 @@ func (r *Roamer) move(ctx context.Context) error {
 				return last
 			}
 		}
-		select {
-		case <-time.After(jitter.Shorten(pause)):
-		case <-ctx.Done():
+		if !jitter.Sleep(ctx, jitter.Shorten(pause)) {
 			return ended()
 		}
 		r.mu.Lock()

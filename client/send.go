@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -310,7 +311,7 @@ func (o *outbox) accept(buf []byte) (left bool) {
 func (o *outbox) hurry(f func(buf []byte, accepted uint64) []byte) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.finished || o.err != nil {
+	if o.refusal() != nil {
 		return o.accepted
 	}
 	before := len(o.buf)
@@ -388,9 +389,7 @@ func (o *outbox) finish(encode func([]byte) []byte) bool {
 func (o *outbox) fail(err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.err == nil {
-		o.err = err
-	}
+	o.err = cmp.Or(o.err, err)
 	o.step()
 	inbox.Wake(o.wake)
 }
@@ -468,7 +467,7 @@ func (c *Conn) writeLoop() {
 			c.out.fail(&Error{Code: ErrLost, Detail: "writing to the daemon", Err: err})
 			// Read the last frames from the daemon for a short time. The session must end even if the daemon keeps its
 			// side open.
-			c.boundReader()
+			c.nc.SetReadDeadline(time.Now().Add(lastWordsTimeout))
 			return
 		}
 	}

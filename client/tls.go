@@ -3,6 +3,7 @@
 package client
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -24,19 +25,12 @@ const secureScheme = "evensongs://"
 //   - ServerName is the name in the daemon's certificate. Empty means the host of the address.
 //   - Certificates identify this program, if the daemon asks for a certificate.
 func WithTLS(config *tls.Config) Option {
-	return func(o *options) {
-		if o.secure, o.tls = true, config; config == nil {
-			o.tls = &tls.Config{}
-		}
-	}
+	return func(o *options) { o.secure, o.tls = true, config }
 }
 
 // startTLS runs the client's side of the TLS handshake on nc. name is the daemon's host.
 func startTLS(nc net.Conn, config *tls.Config, name string) (net.Conn, error) {
-	if config == nil {
-		config = &tls.Config{}
-	}
-	config = config.Clone()
+	config = cmp.Or(config, &tls.Config{}).Clone()
 	if config.ServerName == "" {
 		config.ServerName, _, _ = strings.Cut(name, "%") // certificates know no zones
 	}

@@ -88,8 +88,7 @@ func newWatchdog(o *options, socket net.Conn, at endpoint) *watchdog {
 func (w *watchdog) run(c *Conn) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	ticker := time.NewTicker(watchdogTick)
-	defer ticker.Stop()
+	tick := time.Tick(watchdogTick)
 	for {
 		select {
 		case <-c.writerDone:
@@ -99,7 +98,7 @@ func (w *watchdog) run(c *Conn) {
 			if w.last == handshakeAnswered {
 				w.quiet = 0
 			}
-		case <-ticker.C:
+		case <-tick:
 			if !w.tick(ctx, c) {
 				c.out.fail(&Error{Op: "receive", Code: ErrLost, Detail: silentDetail})
 				_ = c.nc.SetDeadline(time.Unix(1, 0)) // wakes the reader and the writer

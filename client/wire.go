@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 )
 
@@ -123,7 +122,7 @@ func (r *reader) next() (Event, int, error) {
 		}
 		m.Parse(b)
 		if fault := m.CheckDaemon(); fault != frame.FaultNone {
-			return nil, 0, r.illegal(fault.String())
+			return nil, 0, &Error{Op: "receive", Code: ErrIllegalMessage, Detail: fault.String()}
 		}
 		r.need += m.BodySize()
 		if len(b) < r.need {
@@ -161,7 +160,10 @@ func (r *reader) frameEvent(m *frame.Message) (Event, error) {
 		if err != nil {
 			return nil, &Error{Op: "receive", Code: ErrIllegalMessage, Err: err}
 		}
-		return newView(&v, mine), nil
+		view := &View{Group: v.Group, ID: ViewID(v.ID), Members: v.Members, VSSets: v.Sets, Mine: mine}
+		changed, _ := v.Changed()
+		view.setCause(v.Cause, changed)
+		return view, nil
 	case frame.KindTransition:
 		t := &Transition{Group: r.names.get(m.Name)}
 		// A body that is too short leaves the zero ID: which view ends is known without it.
@@ -212,24 +214,4 @@ func (r *reader) rejected(m *frame.Message) *Rejected {
 		ev.Request = RequestLeave
 	}
 	return ev
-}
-
-func newView(v *frame.View, mine int) *View {
-	ev := &View{Group: v.Group, ID: ViewID(v.ID), Members: v.Members, VSSets: v.Sets, Mine: mine}
-	changed, _ := v.Changed()
-	switch v.Cause {
-	case evs.CausedByJoin:
-		ev.Cause, ev.Joined = CausedByJoin, changed
-	case evs.CausedByLeave:
-		ev.Cause, ev.Left = CausedByLeave, changed
-	case evs.CausedByDisconnect:
-		ev.Cause, ev.Disconnected = CausedByDisconnect, changed
-	case evs.CausedByNetwork:
-		ev.Cause = CausedByNetwork
-	}
-	return ev
-}
-
-func (r *reader) illegal(what string) error {
-	return &Error{Op: "receive", Code: ErrIllegalMessage, Detail: what}
 }

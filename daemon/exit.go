@@ -18,13 +18,8 @@ import (
 // exitPoll is the time between two checks whether the program still needs a daemon that wants to stop.
 const exitPoll = 2 * time.Millisecond
 
-// stoppedError is the error of a space whose daemon has stopped.
-type stoppedError struct{}
-
-func (stoppedError) Error() string { return "the embedded daemon has stopped" }
-func (stoppedError) Unwrap() error { return client.ErrClosed }
-
-var errStopped error = stoppedError{}
+// errStopped is the error of a space whose daemon has stopped.
+var errStopped error = &wordedError{"the embedded daemon has stopped", client.ErrClosed}
 
 // exit is the state of a daemon's stop. The daemon first closes its spaces, so that their locks pass on at once. Then
 // it leaves the cluster.
@@ -75,14 +70,13 @@ func (d *Daemon) leave() {
 		return
 	}
 	lease := d.lease()
-	late := time.NewTimer(lease)
-	defer late.Stop()
+	late := time.After(lease)
 	for isNeeded() {
 		select {
 		case <-time.After(exitPoll):
 		case <-e.ended.Done():
 			return
-		case <-late.C:
+		case <-late:
 			d.host.Leave() // first, because the log's handler may block
 			d.host.Config().Logger.Warn("the daemon stops although the program still uses it, so locks pass on late; "+
 				"return from the functions of Lock, Lead and Split when their context ends", "for", lease)

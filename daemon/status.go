@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"evensong/internal/admin/api"
 	"evensong/internal/shared/termsafe"
 )
 
@@ -142,15 +141,10 @@ func (d *Daemon) Status(ctx context.Context) (Status, error) {
 	d.addDiskMachines(&s, data)
 	slices.SortFunc(s.Voters, func(a, b Voter) int { return cmp.Compare(a.Name, b.Name) })
 	for _, c := range data.Choices {
-		c.Name = long(c.Name)
-		s.Copies = append(s.Copies, copyOf(c))
+		s.Copies = append(s.Copies, Copy{
+			Name: long(c.Name), Began: c.Began, Updates: c.Updates,
+			Newest: c.Newest, Damaged: c.Health == "damaged", Unrelated: c.Unrelated,
+		})
 	}
 	return s, nil
-}
-
-func copyOf(c api.DataCopy) Copy {
-	return Copy{
-		Name: c.Name, Began: c.Began, Updates: c.Updates,
-		Newest: c.Newest, Damaged: c.Health == "damaged", Unrelated: c.Unrelated,
-	}
 }

@@ -115,9 +115,7 @@ func (s *Space) Flush(ctx context.Context) error {
 		s.mu.Lock()
 		if i := slices.Index(s.batches, b); i >= 0 { // else another Flush has reported it
 			s.batches = slices.Delete(s.batches, i, i+1)
-			if err := b.err(); err != nil {
-				failed = append(failed, err)
-			}
+			failed = append(failed, b.err())
 		}
 		s.mu.Unlock()
 	}

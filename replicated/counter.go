@@ -80,7 +80,7 @@ func (c *Counter) get(ctx context.Context) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	defer s.drop(o)
+	defer s.drop(o, errClosed)
 	err = s.open(ctx, o)
 	return v.value.Load(), err
 }

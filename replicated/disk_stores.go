@@ -88,30 +88,21 @@ func (s *Space) removeStore(ctx context.Context, machine, member string, isForce
 	if errors.Is(err, ErrLastCopy) {
 		err = fmt.Errorf("%w. To remove it nevertheless, call ForceRemoveStore", err)
 	}
-	if err != nil {
-		return fmt.Errorf("remove %q from state machine %q: %w", member, machine, err)
-	}
-	return nil
+	return prefixed(err, "remove %q from state machine %q", member, machine)
 }
 
 // Restore is [DiskObject.Restore] for the copy of a [DiskMachine] that this space has open, or is still opening. So it
 // also works while [OpenDiskMachine] waits because an earlier restore has lost its host.
 func (s *Space) Restore(ctx context.Context, machine string, r io.Reader) error {
 	err := s.machines.Restore(ctx, machine, r)
-	if err != nil {
-		return fmt.Errorf("restore state machine %q: %w", machine, err)
-	}
-	return nil
+	return prefixed(err, "restore state machine %q", machine)
 }
 
 // SetCopies changes [DiskConfig.Copies] for all members of a [DiskMachine]. The number stays when the roster changes,
 // and must not exceed that of the running stores. Zero returns to the default, a majority of the roster.
 func (s *Space) SetCopies(ctx context.Context, machine string, copies int) error {
 	err := s.machines.SetCopies(ctx, machine, copies)
-	if err != nil {
-		return fmt.Errorf("set the copies of state machine %q: %w", machine, err)
-	}
-	return nil
+	return prefixed(err, "set the copies of state machine %q", machine)
 }
 
 // AdoptOptions are the options of [Space.AdoptStore].
@@ -132,10 +123,7 @@ type AdoptOptions struct {
 // Empty stores then copy the adopted one. Other stores are refused, and stay untouched: move them aside.
 func (s *Space) AdoptStore(ctx context.Context, machine, member string, o AdoptOptions) error {
 	err := s.machines.AdoptStore(ctx, machine, member, o.Force)
-	if err != nil {
-		return fmt.Errorf("adopt the store of %q for state machine %q: %w", member, machine, err)
-	}
-	return nil
+	return prefixed(err, "adopt the store of %q for state machine %q", member, machine)
 }
 
 // SkipOperation makes all stores of a [DiskMachine] skip an operation that stops their copies, or hangs in Apply. The
@@ -146,8 +134,5 @@ func (s *Space) AdoptStore(ctx context.Context, machine, member string, o AdoptO
 // stopped member that has applied it is refused at its next start.
 func (s *Space) SkipOperation(ctx context.Context, machine string, index uint64) error {
 	err := s.machines.SkipOperation(ctx, machine, index)
-	if err != nil {
-		return fmt.Errorf("skip operation %d of state machine %q: %w", index, machine, err)
-	}
-	return nil
+	return prefixed(err, "skip operation %d of state machine %q", index, machine)
 }

@@ -101,11 +101,9 @@ func (m *entrant) leave(ctx context.Context) {
 		}
 	})
 	_, until, _ := s.sessionHolds()
-	late := time.NewTimer(time.Until(until))
-	defer late.Stop()
 	select {
 	case <-done:
-	case <-late.C:
+	case <-time.After(time.Until(until)):
 	case <-ctx.Done():
 	}
 }
@@ -162,9 +160,7 @@ func (m *entrant) standing() (s standing) {
 func (s *standing) wait(ctx context.Context, limit time.Time) {
 	var late <-chan time.Time
 	if !limit.IsZero() {
-		t := time.NewTimer(time.Until(limit))
-		defer t.Stop()
-		late = t.C
+		late = time.After(time.Until(limit))
 	}
 	select {
 	case <-s.kept:

@@ -36,11 +36,7 @@ func (s *Space) HandOver(ctx context.Context, election, to string) error {
 	if err != nil {
 		return err
 	}
-	err = s.handOver(ctx, object, to)
-	if err != nil {
-		return fmt.Errorf("hand over %q to %q: %w", election, to, err)
-	}
-	return nil
+	return prefixed(s.handOver(ctx, object, to), "hand over %q to %q", election, to)
 }
 
 func (s *Space) handOver(ctx context.Context, object, to string) error {
@@ -85,7 +81,7 @@ func planHandover(r *roster, to string) (*handover, error) {
 	var named []ticket
 	for _, e := range r.shown {
 		t := ticketOf(e)
-		if t.program() == to && !strings.HasPrefix(t.key, update.BrokenPrefix) {
+		if t.text() == to && !strings.HasPrefix(t.key, update.BrokenPrefix) {
 			named = append(named, t)
 		}
 	}
@@ -143,8 +139,7 @@ func (h *handover) request(ctx context.Context) error {
 func (h *handover) await(ctx context.Context) error {
 	s := h.space
 	lease := s.leaseLength()
-	late := time.NewTimer(lease)
-	defer late.Stop()
+	late := time.After(lease)
 	for {
 		changed, err := h.progress()
 		if changed == nil {
@@ -152,7 +147,7 @@ func (h *handover) await(ctx context.Context) error {
 		}
 		select {
 		case <-changed:
-		case <-late.C:
+		case <-late:
 			return fmt.Errorf("%w: after %v, %w", ErrUnknown, lease, err)
 		case <-ctx.Done():
 			return fmt.Errorf("%w: %w", ErrUnknown, s.why(ctx))
@@ -174,8 +169,8 @@ func (h *handover) progress() (changed <-chan struct{}, err error) {
 	case successor == nil: // it may have led for a moment
 		return nil, fmt.Errorf("%w: the successor has left the election", ErrUnknown)
 	case first.version != h.leader.version:
-		return nil, fmt.Errorf("%w: the term has ended, and %q is first in line", ErrUnknown, first.program())
+		return nil, fmt.Errorf("%w: the term has ended, and %q is first in line", ErrUnknown, first.text())
 	}
 	return h.signal(anyEntry), fmt.Errorf("%q has not made way; it is slow or disconnected, or it is not a Go program",
-		ticketOf(successor.Prev()).program())
+		ticketOf(successor.Prev()).text())
 }

@@ -77,7 +77,7 @@ func (s *Space) Leader(ctx context.Context, name string) (Leader, error) {
 // leader returns the leader that has the first entry of an election; the zero value: there is none.
 func (r *roster) leader(t ticket) (l Leader, err error) {
 	if t.version != 0 {
-		l.Name = t.program()
+		l.Name = t.text()
 		l.Term, err = r.token(t)
 	}
 	return l, err

@@ -66,10 +66,10 @@ func (t ticket) compare(u ticket) int {
 	return cmp.Or(cmp.Compare(t.version, u.version), cmp.Compare(t.key, u.key))
 }
 
-// program returns the name of the program that has a ticket of a lock or an election.
-func (t ticket) program() (name string) {
-	_ = json.Unmarshal([]byte(t.value), &name) // an operator may have changed it
-	return name
+// text decodes the value: in a lock or an election the name of the program, and in a wish the key of the successor.
+func (t ticket) text() (text string) {
+	_ = json.Unmarshal([]byte(t.value), &text) // an operator may have changed it
+	return text
 }
 
 // ticketOf returns the ticket in an element of a line, which may be nil.

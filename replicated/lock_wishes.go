@@ -4,7 +4,6 @@ package replicated
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -78,12 +77,6 @@ func (w *wishes) after(election string, own ticket) (found []ticket) {
 	return found
 }
 
-// successor returns the key that a wish names, or an empty one.
-func (t ticket) successor() (key string) {
-	_ = json.Unmarshal([]byte(t.value), &key) // any other value is ignored
-	return key
-}
-
 // isInTheWay reports whether a waiter stands before the chosen successor.
 func (m *entrant) isInTheWay(ctx context.Context, own ticket) bool {
 	if m.wishes == nil {
@@ -101,7 +94,7 @@ func (m *entrant) isInTheWay(ctx context.Context, own ticket) bool {
 // fetchSuccessor returns the entry that a wish names, or the zero value if that entry or the wish's term has ended. It
 // copies only this entry, because all waiters ask at once.
 func (m *entrant) fetchSuccessor(ctx context.Context, wish ticket) (ticket, error) {
-	key := wish.successor()
+	key := wish.text()
 	if key == "" || len(key) > update.MaxKey {
 		return ticket{}, nil
 	}
@@ -125,8 +118,8 @@ func (m *entrant) awaitSuccessor(ctx context.Context, leader ticket) string {
 	defer m.wishes.forget(key)
 	for ctx.Err() == nil {
 		wish, _, changed, err := m.wishes.find(key)
-		if err == nil && wish.successor() != "" && m.awaitNext(ctx, wish.successor(), changed) {
-			return wish.successor()
+		if err == nil && wish.text() != "" && m.awaitNext(ctx, wish.text(), changed) {
+			return wish.text()
 		}
 		select {
 		case <-changed:

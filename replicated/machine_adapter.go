@@ -88,11 +88,7 @@ func (f *feed) Begin(ctx context.Context, e machines.Entry) (machines.Pending, e
 	return begunEntry{f.space, op}, f.space.begin(ctx, op)
 }
 
-func (f *feed) Stop(why error) {
-	f.space.mu.Lock()
-	defer f.space.mu.Unlock()
-	f.space.stop(&f.object, why)
-}
+func (f *feed) Stop(why error) { f.space.drop(&f.object, why) }
 
 // A begunEntry implements machines.Pending.
 type begunEntry struct {

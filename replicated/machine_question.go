@@ -83,11 +83,7 @@ func (e *IncompleteError) Unwrap() error { return e.cause }
 
 // answerOf calls the user's method. Its types are not known here.
 func answerOf(codec Codec, machine any, share Share, question []byte) (b []byte, err error) {
-	defer func() {
-		if v := recover(); v != nil {
-			err = statecodec.Panicked(v)
-		}
-	}()
+	defer statecodec.Catch(&err)
 	f := reflect.ValueOf(machine).MethodByName("Answer")
 	if !f.IsValid() || f.Type().NumIn() != 2 || f.Type().NumOut() != 1 || f.Type().In(0) != reflect.TypeFor[Share]() {
 		return nil, fmt.Errorf("this program's %T has no method Answer; update the program", machine)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"evensong/internal/proto/update"
+	"evensong/internal/shared/jitter"
 )
 
 // An update keeps the end of an entry's life. The daemon marks permanent entries in the copy, and they need nothing
@@ -87,12 +88,10 @@ func (s *Space) pauseAt(ctx context.Context, o *object, key string, version uint
 	if present != version {
 		return errConflict
 	}
-	select {
-	case <-ctx.Done():
+	if !jitter.Sleep(ctx, askPause) {
 		return ctx.Err()
-	case <-time.After(askPause):
-		return nil
 	}
+	return nil
 }
 
 // ownVersion returns the version of the ephemeral entry that this program keeps for the key of a write; zero: none.

@@ -20,10 +20,7 @@ import (
 // Each prefix is a copy of its own.
 func OpenPrefix[V any](ctx context.Context, s *Space, name, prefix string) (*Map[V], error) {
 	m, err := openKeys[V](ctx, s, name, prefix)
-	if err != nil {
-		return nil, fmt.Errorf("open prefix %q of map %q: %w", prefix, name, err)
-	}
-	return m, nil
+	return m, prefixed(err, "open prefix %q of map %q", prefix, name)
 }
 
 func checkPrefix(prefix string) error {
@@ -72,10 +69,7 @@ func (s *Space) DeleteMap(ctx context.Context, name string) (n int, err error) {
 	if err == nil {
 		n, err = s.deleteRange(ctx, nil, update.DeletePrefix(name, ""))
 	}
-	if err != nil {
-		return 0, fmt.Errorf("delete map %q: %w", name, err)
-	}
-	return n, nil
+	return n, prefixed(err, "delete map %q", name)
 }
 
 // DeleteAll deletes all maps and counters of the space, in one update. It returns the number of keys and counters. Open
@@ -88,10 +82,7 @@ func (s *Space) DeleteAll(ctx context.Context) (n int, err error) {
 		return 0, fmt.Errorf("delete space: Open got an empty name; to delete %q, open it by that name", s.name)
 	}
 	n, err = s.deleteRange(ctx, nil, update.DeleteSpace())
-	if err != nil {
-		return 0, fmt.Errorf("delete space %q: %w", s.name, err)
-	}
-	return n, nil
+	return n, prefixed(err, "delete space %q", s.name)
 }
 
 // deleteRange makes a write that deletes a range, and returns the number of deleted keys. o is the caller's copy, or

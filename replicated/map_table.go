@@ -307,14 +307,7 @@ func (t *table[V]) compare(old, next *index[V]) {
 	t.endUpdate()
 }
 
-func (t *table[V]) Stop(err error) {
-	t.view.Lock()
-	defer t.view.Unlock()
-	t.err = err
-	for w := range t.watchers {
-		w.end(err)
-	}
-}
+func (t *table[V]) Stop(err error) { t.Suspend(err) }
 
 // tell passes a change to the watchers. The caller holds the view.
 func (t *table[V]) tell(c change[V]) {

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -137,11 +138,7 @@ type read struct {
 func (tx *Tx) wrap(err error) error { return fmt.Errorf("transaction: %w", err) }
 
 // fail makes the transaction end without effect.
-func (tx *Tx) fail(err error) {
-	if tx.err == nil {
-		tx.err = err
-	}
-}
+func (tx *Tx) fail(err error) { tx.err = cmp.Or(tx.err, err) }
 
 // note notes a read. It reports whether all reads are of one moment. The caller holds the space and the view.
 func (tx *Tx) note(key string, r read) bool {
@@ -438,10 +435,9 @@ func (t TxMap[V]) put(w update.Write, value V) {
 	r, wasRead := t.tx.reads[p]
 	own, wasReadBack := t.tx.readBack[p]
 	isUpdate := wasReadBack || (wasRead && !t.tx.deleted[p])
-	if earlier := t.tx.find(p.object, key); earlier != nil && earlier.Do != update.WriteDelete {
-		if w.Do == update.WritePut && isUpdate {
-			w.Do, w.TTL = earlier.Do, earlier.TTL
-		}
+	earlier := t.tx.find(p.object, key)
+	if earlier != nil && earlier.Do != update.WriteDelete && w.Do == update.WritePut && isUpdate {
+		w.Do, w.TTL = earlier.Do, earlier.TTL
 	}
 	if wasReadBack {
 		r.entry = &entry[V]{encoded: own}

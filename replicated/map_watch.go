@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+
+	"evensong/internal/shared/inbox"
 )
 
 // Entry is an entry of a map that a loop over [Map.Watch] receives.
@@ -60,19 +62,12 @@ func (w *watcher[V]) endUpdate() {
 	if w.bytes-w.largest > maxBehind {
 		w.queue, w.err = nil, ErrSlow
 	}
-	w.wake()
+	inbox.Wake(w.ready)
 }
 
 func (w *watcher[V]) end(err error) {
 	w.err = err
-	w.wake()
-}
-
-func (w *watcher[V]) wake() {
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
+	inbox.Wake(w.ready)
 }
 
 // Watch returns an iterator. It first yields the entries of the map, sorted by key. Then it yields each change, in the

@@ -86,10 +86,7 @@ func dataGroup(conn *client.Conn) string {
 // handleMessage passes an answer of the daemon to its question.
 func (s *Space) handleMessage(conn *client.Conn, m *client.Message) {
 	var r reply
-	if m.Sender != dataGroup(conn) {
-		return
-	}
-	if json.Unmarshal(m.Data, &r) == nil {
+	if m.Sender == dataGroup(conn) && json.Unmarshal(m.Data, &r) == nil {
 		s.endQuestion(r)
 	}
 }

@@ -10,11 +10,12 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/frame"
+	"evensong/internal/shared/datalink"
 )
 
 // connect opens the first session, with one attempt at each address.
 func (s *Space) connect(ctx context.Context) (*candidate, error) {
-	var errs dialErrors
+	var errs datalink.DialErrors
 	c := s.search(ctx, s.route.given, firstPlan, func(all []error) { errs = all })
 	switch {
 	case c != nil:
@@ -23,18 +24,6 @@ func (s *Space) connect(ctx context.Context) (*candidate, error) {
 		return nil, errs[0]
 	}
 	return nil, errs
-}
-
-// dialErrors has the error of each address.
-type dialErrors []error
-
-func (e dialErrors) Error() string { return errors.Join(e...).Error() }
-
-// Unwrap returns the last error first, so that errors.AsType finds it.
-func (e dialErrors) Unwrap() []error {
-	errs := slices.Clone(e)
-	slices.Reverse(errs)
-	return errs
 }
 
 // roam follows a session that the space has adopted, and after its end the next one, until the space closes. The frames

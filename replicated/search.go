@@ -14,6 +14,7 @@ import (
 	"evensong/client"
 	"evensong/internal/proto/frame"
 	"evensong/internal/shared/datalink"
+	"evensong/internal/shared/inbox"
 	"evensong/internal/shared/jitter"
 )
 
@@ -103,8 +104,8 @@ func (c *candidate) Frame(t frame.NativeType, body []byte) frame.NativeFault {
 	if h := c.handler.Load(); h != nil {
 		return h.Frame(t, body)
 	}
-	if t == frame.NativeReady && len(c.ready) == 0 {
-		c.ready <- struct{}{}
+	if t == frame.NativeReady {
+		inbox.Wake(c.ready)
 	}
 	if t != frame.NativeData {
 		return frame.NativeFine // no other request was sent
@@ -112,7 +113,7 @@ func (c *candidate) Frame(t frame.NativeType, body []byte) frame.NativeFault {
 	_, fault := frame.ParseNativeData(body)
 	if fault == frame.NativeFine {
 		c.report = bytes.Clone(body)
-		c.tell()
+		inbox.Wake(c.told)
 	}
 	return fault
 }
@@ -122,16 +123,9 @@ func (c *candidate) End() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ended = true
-	c.tell()
+	inbox.Wake(c.told)
 	if h := c.handler.Load(); h != nil {
 		h.End()
-	}
-}
-
-func (c *candidate) tell() {
-	select {
-	case c.told <- struct{}{}:
-	default:
 	}
 }
 

@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -32,9 +33,7 @@ func ListenTCP(address, advertise string) (Streams, error) {
 	if err != nil {
 		return nil, err
 	}
-	if advertise == "" {
-		advertise = l.Addr().String()
-	}
+	advertise = cmp.Or(advertise, l.Addr().String())
 	err = checkDialable(advertise)
 	if err != nil {
 		_ = l.Close()

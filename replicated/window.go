@@ -3,6 +3,7 @@
 package replicated
 
 import (
+	"cmp"
 	"time"
 
 	"evensong/internal/proto/frame"
@@ -53,10 +54,7 @@ func (w *window) confirm(op *operation, lease time.Duration) {
 		return
 	}
 	w.pace = measurePace(w.ahead, time.Since(w.timedAt))
-	if lease == 0 {
-		lease = update.MinLease
-	}
-	target := lease / windowParts
+	target := cmp.Or(lease, update.MinLease) / windowParts
 	took := max(time.Since(w.timedAt), target/2)
 	w.limit = int(min(int64(w.ahead)*int64(target)/int64(took), frame.NativeKeepWindow))
 	w.timed = 0

@@ -15,16 +15,9 @@ func inMessage(m *client.Message) *flush.Message {
 }
 
 func inView(v *client.View) *flush.DaemonView {
-	out := &flush.DaemonView{Group: v.Group, ID: evs.ViewID(v.ID), Detail: evs.Detail(v.Detail), Members: v.Members, Changed: v.Joined + v.Left + v.Disconnected}
-	switch v.Cause {
-	case client.CausedByJoin:
-		out.Cause = evs.CausedByJoin
-	case client.CausedByLeave:
-		out.Cause = evs.CausedByLeave
-	case client.CausedByDisconnect:
-		out.Cause = evs.CausedByDisconnect
-	case client.CausedByNetwork:
-		out.Cause = evs.CausedByNetwork
+	out := &flush.DaemonView{Group: v.Group, ID: evs.ViewID(v.ID), Cause: evs.Cause(v.Cause),
+		Detail: evs.Detail(v.Detail), Members: v.Members, Changed: v.Joined + v.Left + v.Disconnected}
+	if v.Cause == client.CausedByNetwork {
 		out.Mine = v.VSSets[v.Mine]
 	}
 	return out
@@ -58,16 +51,16 @@ func outEvent(e *flush.Event) Event {
 }
 
 func outView(v *flush.View) *View {
-	out := &View{Group: v.Group, ID: client.ViewID(v.ID), Detail: client.Detail(v.Detail), Members: v.Members, Came: v.Came}
+	out := &View{Group: v.Group, ID: client.ViewID(v.ID), Cause: client.Cause(v.Cause),
+		Detail: client.Detail(v.Detail), Members: v.Members, Came: v.Came}
 	switch v.Cause {
 	case evs.CausedByJoin:
-		out.Cause, out.Joined = client.CausedByJoin, v.Changed
+		out.Joined = v.Changed
 	case evs.CausedByLeave:
-		out.Cause, out.Left = client.CausedByLeave, v.Changed
+		out.Left = v.Changed
 	case evs.CausedByDisconnect:
-		out.Cause, out.Disconnected = client.CausedByDisconnect, v.Changed
+		out.Disconnected = v.Changed
 	case evs.CausedByNetwork:
-		out.Cause = client.CausedByNetwork
 	}
 	return out
 }

@@ -78,8 +78,7 @@ func (rn *runner) awaitAdmission(ctx context.Context, size int) error {
 			return ctx.Err()
 		}
 	}
-	tick := time.NewTicker(rn.machine.TickInterval())
-	defer tick.Stop()
+	tick := time.Tick(rn.machine.TickInterval())
 	for {
 		retry, err := rn.admit(size, from)
 		if retry == nil {
@@ -87,7 +86,7 @@ func (rn *runner) awaitAdmission(ctx context.Context, size int) error {
 		}
 		select {
 		case <-retry:
-		case <-tick.C:
+		case <-tick:
 		case <-rn.conn.ctx.Done():
 			return nil // the send reports why the session has ended
 		case <-ctx.Done():

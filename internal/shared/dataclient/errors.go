@@ -3,6 +3,7 @@
 package dataclient
 
 import (
+	"cmp"
 	"errors"
 
 	"evensong/internal/proto/advice"
@@ -74,10 +75,7 @@ func Outcome(a *datajson.Answer) error {
 	case datajson.Conflict:
 		kind = Conflict
 	}
-	text := a.Text
-	if text == "" {
-		text = "the daemon answered: " + a.Outcome
-	}
+	text := cmp.Or(a.Text, "the daemon answered: "+a.Outcome)
 	if a.Outcome == datajson.Full {
 		return Full(errors.New(text))
 	}

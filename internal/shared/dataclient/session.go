@@ -92,7 +92,7 @@ func (s *Session) Ask(ctx context.Context, r datajson.Request) (a datajson.Answe
 			return datajson.Answer{}, err
 		}
 		if a.ID == r.ID { // else it belongs to an abandoned request
-			if isFromOlder(&a) {
+			if a.Reason == datajson.ReasonUnsupported {
 				return a, s.olderError(&a)
 			}
 			return a, Outcome(&a)
@@ -157,10 +157,7 @@ func (s *Session) unanswered(changes bool, patience time.Duration, err error) er
 	return &Error{Unknown, fmt.Errorf("%s\nthe change may have taken effect; read the value before you try again", text)}
 }
 
-// isFromOlder reports whether the daemon does not know a field or the verb of a valid request.
-func isFromOlder(a *datajson.Answer) bool { return a.Reason == datajson.ReasonUnsupported }
-
-// olderError advises an upgrade, for an answer that isFromOlder has matched.
+// olderError advises an upgrade, for a daemon that does not know a field or the verb of a valid request.
 func (s *Session) olderError(a *datajson.Answer) error {
 	name := s.daemon[strings.LastIndexByte(s.daemon, '#')+1:]
 	a.Text = fmt.Sprintf("the daemon %s runs an older release, which does not know this request; "+

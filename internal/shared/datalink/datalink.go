@@ -5,7 +5,9 @@
 package datalink
 
 import (
+	"errors"
 	"net"
+	"slices"
 
 	"evensong/internal/proto/frame"
 )
@@ -45,6 +47,18 @@ type Handler interface {
 	Frame(t frame.NativeType, body []byte) frame.NativeFault
 	// End reports that the session has ended. Nothing follows.
 	End()
+}
+
+// DialErrors has the error of each address, in the order of the attempts.
+type DialErrors []error
+
+func (e DialErrors) Error() string { return errors.Join(e...).Error() }
+
+// Unwrap returns the last error first, so that errors.AsType finds it.
+func (e DialErrors) Unwrap() []error {
+	errs := slices.Clone(e)
+	slices.Reverse(errs)
+	return errs
 }
 
 // Options are the options of package client. That package does not export their type.

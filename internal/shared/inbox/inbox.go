@@ -5,6 +5,7 @@
 package inbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -139,9 +140,7 @@ func (in *Inbox[E]) Len() int {
 func (in *Inbox[E]) End(err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.err == nil {
-		in.err = err
-	}
+	in.err = cmp.Or(in.err, err)
 	Wake(in.ready)
 }
 

@@ -2,7 +2,10 @@
 
 package snapstream
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // TCP fills the queue of a narrow link until it drops packets, and the token waits in the same queue. So the donor
 // keeps only so many bytes in flight that the round trip exceeds its minimum by targetDelay. That needs no setting, and
@@ -90,8 +93,8 @@ func (w *window) acknowledged(at time.Duration) {
 	w.flying = w.flying[1:]
 	w.inFlight -= oldest.bytes
 	trip := max(at-oldest.sentAt, 1)
-	w.baseTrip = shorter(w.baseTrip, trip)
-	w.roundTrip = shorter(w.roundTrip, trip)
+	w.baseTrip = min(cmp.Or(w.baseTrip, trip), trip)
+	w.roundTrip = min(cmp.Or(w.roundTrip, trip), trip)
 	w.measureFloor(oldest, at)
 	if oldest.sentAt >= w.roundBegan {
 		w.adjust()
@@ -110,14 +113,6 @@ func (w *window) measureFloor(f flight, at time.Duration) {
 	if w.spanBytes >= w.floor || at-w.floorAt > floorTime {
 		w.floor, w.floorAt = max(w.spanBytes, w.floor/2), at
 	}
-}
-
-// shorter is min, for which a zero first value is unknown.
-func shorter(known, trip time.Duration) time.Duration {
-	if known == 0 {
-		return trip
-	}
-	return min(known, trip)
 }
 
 // adjust scales the limit by the ratio of the wanted round trip to the measured one.
