@@ -228,27 +228,22 @@ func (s *scripted) Read(p []byte) (int, error) {
 // expect reads until a frame of the given type is complete. A CLOSE frame is a refusal.
 func (h *nativeHandshake) expect(want frame.NativeType) ([]byte, error) {
 	for {
-		for {
-			t, body, n, err := h.frame()
-			if err != nil {
-				return nil, err
-			}
-			if n == 0 {
-				break
-			}
-			h.pending = h.pending[n:]
-			switch t {
-			case 0: // a piece of a body
-			case want:
-				return body, nil
-			case frame.NativeClose:
-				return nil, refusal(body)
-			default:
-				return nil, nativeIllegal(t, frame.NativeFaultType)
-			}
+		t, body, n, err := h.frame()
+		h.pending = h.pending[n:]
+		switch {
+		case err != nil:
+			return nil, err
+		case t == want:
+			return body, nil
+		case t == frame.NativeClose:
+			return nil, refusal(body)
+		case t != 0:
+			return nil, nativeIllegal(t, frame.NativeFaultType)
+		case n > 0: // a piece of a body
+			continue
 		}
 		buf := make([]byte, 64<<10)
-		n, err := h.nc.Read(buf)
+		n, err = h.nc.Read(buf)
 		h.pending = append(h.pending, buf[:n]...)
 		switch {
 		case n > 0:

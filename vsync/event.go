@@ -67,19 +67,13 @@ func (m *Message) GroupName() string { return m.Group }
 
 // String returns sender, destinations, service, type and the first 64 bytes of the data.
 func (m *Message) String() string {
-	data, more := m.Data, ""
-	if len(data) > maxStringBytes {
-		data, more = data[:maxStringBytes], fmt.Sprintf(" and %d bytes more", len(m.Data)-maxStringBytes)
-	}
 	to := m.Group
 	if m.Subgroup {
 		to = strings.Join(m.Groups, " ") + " of " + m.Group
 	}
-	return fmt.Sprintf("%s to %s (%v, type %d): %q%s", m.Sender, to, m.Service, m.Type, data, more)
+	plain := client.Message{Sender: m.Sender, Groups: []string{to}, Service: m.Service, Type: m.Type, Data: m.Data}
+	return plain.String()
 }
-
-// maxStringBytes keeps log lines readable.
-const maxStringBytes = 64
 
 // View lists the members of a group. All of them have agreed to it.
 type View struct {

@@ -76,17 +76,12 @@ func (b *Backlog) Close() {
 
 // Push appends steps. It keeps their entries, but not the slice.
 func (b *Backlog) Push(steps []Step) error {
-	err := b.push(steps)
-	select {
-	case b.ready <- struct{}{}:
-	default:
-	}
-	return err
-}
-
-func (b *Backlog) push(steps []Step) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	select {
+	case b.ready <- struct{}{}: // Take sees the steps once it has the lock
+	default:
+	}
 	spooled := b.older.unread() + b.newer.unread()
 	for ; len(steps) > 0 && spooled == 0 && b.bytes < b.memoryBytes; steps = steps[1:] {
 		b.keep(steps[0])
