@@ -52,7 +52,8 @@ func TestImportKeepsNames(t *testing.T) {
 			}
 			wantError(t, errors.New(strings.ReplaceAll(text, name, "")), "add the option Replace")
 		}
-		for file, want := range map[string]string{"\n": "the option Edited", "\x1f\x8b": "gunzip", "x": "an export"} {
+		const edited = `{"format":"evensong data 1","space":"main"}` + "\n" + `{"entries":0,"sha256":"00"}` + "\n"
+		for file, want := range map[string]string{edited: "the option Edited", "\x1f\x8b": "gunzip", "x": "an export"} {
 			wantError(t, d.Import(ctx, strings.NewReader(file), ImportOptions{}), want)
 		}
 	})

@@ -11,7 +11,7 @@
 //	room.go    checks that an import fits       revisions.go  chooses the revisions of etcd's keys
 //	compare.go compares the file with a space   write.go      writes maps and counters
 //	space.go   keeps the entries of a file      table.go      sorts these entries
-//	packed.go  recognizes compressed files      spool.go      keeps the sorted entries in a temporary file
+//	spool.go   keeps the sorted entries in a temporary file
 //	diskmachines.go keeps their logs            exact_logs.go restores the machines beside such a log
 //	output.go  writes to files and terminals    check.go      checks a file without a cluster
 package backup

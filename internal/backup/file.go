@@ -261,8 +261,8 @@ func (b *backup) begin(line []byte, n int) error {
 	err := json.Unmarshal(line, &h)
 	switch {
 	case err != nil || !strings.HasPrefix(h.Format, formatKind):
-		return advice.Errorf(`the file is not from %s%s. Line %d lacks "format":"%sN"; `+
-			"unpack a compressed file or an archive first", advice.AnExport, advice.NoSnapshot, n, formatKind)
+		return advice.Errorf(`the file is not from %s%s. Line %d lacks "format"; `+
+			"unpack a compressed file or an archive first, as with gunzip", advice.AnExport, advice.NoSnapshot, n)
 	case !utf8.Valid(line) && strings.ContainsRune(h.Space, utf8.RuneError):
 		return fmt.Errorf("line %d is not UTF-8; %s", n, textfile.SaveAsUTF8)
 	}
