@@ -10,8 +10,7 @@
 //
 //	apt-get install corosync libcpg-dev gcc iproute2
 //	go run -C bench ./peers -against corosync -bytes 100,1350,8192,65000   # the best of a sweep over its settings
-//	go run -C bench ./peers -against corosync-udpu -measure load,ping,idle
-//	go run -C bench ./peers -what evensong+safe -against evensong -bytes 100,1350
+//	go run -C bench ./peers -against corosync-udpu
 //	go run -C bench ./peers -against evensong+binary=OLD                   # two versions
 //
 // Each node is a network namespace. Cables connect the nodes to one bridge, which carries multicast. Each system has a
@@ -36,14 +35,13 @@ import (
 type options struct {
 	parts []string
 
-	what     []system
-	against  []system
-	nodes    int
-	bytes    []int
-	measures []string
-	pairs    int
-	time     time.Duration
-	sweeps   time.Duration
+	what    []system
+	against []system
+	nodes   int
+	bytes   []int
+	pairs   int
+	time    time.Duration
+	sweeps  time.Duration
 
 	daemons []int
 	runs    int
@@ -54,13 +52,6 @@ const (
 	pairsPart = "pairs"
 	ringsPart = "rings"
 	startPart = "start"
-)
-
-// Ways to send, each measured by itself.
-const (
-	load = "load" // as much as the window permits
-	ping = "ping" // one member, one message in flight
-	idle = "idle" // nothing at all
 )
 
 const (
@@ -83,7 +74,7 @@ func main() {
 
 // systemsHelp explains the flags -what and -against.
 var systemsHelp = strings.Join(names(), ", ") + `.
-Options follow with +: evensong+safe, evensong+loss=0.01 (each daemon drops this share of its datagrams),
+Options follow with +: evensong+loss=0.01 (each daemon drops this share of its datagrams),
 evensong+binary=PROGRAM. corosync is the best of a sweep over its transports and settings`
 
 func (o *options) Flags(f *flag.FlagSet) {
@@ -95,8 +86,6 @@ func (o *options) Flags(f *flag.FlagSet) {
 	run.List(f, &o.against, "against", corosync, "`SYSTEMS` to compare each of them with: "+systemsHelp, parseSystem)
 	f.IntVar(&o.nodes, "nodes", 4, "`NUMBER` of nodes")
 	run.List(f, &o.bytes, "bytes", "100", "payload `BYTES`", run.Between(run.MinPayload, 65000))
-	run.List(f, &o.measures, "measure", load, "`WAYS` to send: load, ping (one in flight), idle (nothing)",
-		run.OneOf(load, ping, idle))
 	f.IntVar(&o.pairs, "pairs", 9, "`PAIRS` of runs of each comparison; the result has medians")
 	f.DurationVar(&o.time, "time", time.Second, "`TIME` of each run")
 	f.DurationVar(&o.sweeps, "sweep-time", time.Second, "`TIME` of each run of a sweep")

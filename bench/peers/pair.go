@@ -18,7 +18,7 @@ type bench struct {
 	o *options
 	r result
 	// once measures a side of a duel once. Tests replace the method of this name.
-	once func(d *duel, ctx context.Context, side int, way string, bytes int) (sample, error)
+	once func(d *duel, ctx context.Context, side, bytes int) (sample, error)
 }
 
 // sample has the figures of one run of one system. Times are in microseconds. Zero means not measured.
@@ -27,34 +27,23 @@ type sample struct {
 	cpu      float64 // of daemons and members, per delivery
 	daemons  float64 // the daemons' part of it
 	p50, p99 float64 // of own messages: the mean of the members' medians, the worst of their 99th percentiles
-	core     float64 // processor time of all daemons, in percent of one core
-	memory   float64 // MiB of the largest daemon: current if idle, else the peak
+	memory   float64 // MiB of the largest daemon at its peak
 }
 
 // rateFigure is the name of the most important figure.
 const rateFigure = "messages/s per receiver"
 
-// figures has the relevant figures for each way of sending.
-var figures = map[string][]struct {
+// figures are the rows of a comparison.
+var figures = []struct {
 	name string
 	of   func(sample) float64
 }{
-	load: {
-		{rateFigure, func(s sample) float64 { return s.rate }},
-		{"CPU µs per delivery", func(s sample) float64 { return s.cpu }},
-		{"... of which daemons", func(s sample) float64 { return s.daemons }},
-		{"under load, p50 µs", func(s sample) float64 { return s.p50 }},
-		{"under load, p99 µs", func(s sample) float64 { return s.p99 }},
-		{"largest daemon at most, MiB", func(s sample) float64 { return s.memory }},
-	},
-	idle: {
-		{"idle, all daemons, % of a core", func(s sample) float64 { return s.core }},
-		{"idle, largest daemon, MiB", func(s sample) float64 { return s.memory }},
-	},
-	ping: {
-		{"one in flight, p50 µs", func(s sample) float64 { return s.p50 }},
-		{"one in flight, p99 µs", func(s sample) float64 { return s.p99 }},
-	},
+	{rateFigure, func(s sample) float64 { return s.rate }},
+	{"CPU µs per delivery", func(s sample) float64 { return s.cpu }},
+	{"... of which daemons", func(s sample) float64 { return s.daemons }},
+	{"under load, p50 µs", func(s sample) float64 { return s.p50 }},
+	{"under load, p99 µs", func(s sample) float64 { return s.p99 }},
+	{"largest daemon at most, MiB", func(s sample) float64 { return s.memory }},
 }
 
 // errNothing means that a run was too short for this busy machine.
@@ -143,72 +132,57 @@ func (b *bench) noteFailure(ctx context.Context, err error, what string) {
 // compare measures one size.
 func (d *duel) compare(ctx context.Context, bytes int) error {
 	b := d.b
-	for _, way := range b.o.measures {
-		var samples [2][]sample
-		for i, side := range run.Turns(b.o.pairs, 2) {
-			b.Say("%v, %d bytes, %s, pair %d of %d", d, bytes, way, i+1, b.o.pairs)
-			s, err := b.once(d, ctx, side, way, bytes)
-			if err != nil {
-				return err
-			}
-			samples[side] = append(samples[side], s)
+	var samples [2][]sample
+	for i, side := range run.Turns(b.o.pairs, 2) {
+		b.Say("%v, %d bytes, pair %d of %d", d, bytes, i+1, b.o.pairs)
+		s, err := b.once(d, ctx, side, bytes)
+		if err != nil {
+			return err
 		}
-		for _, f := range figures[way] {
-			var first, second []float64
-			for i := range b.o.pairs {
-				first = append(first, f.of(samples[0][i]))
-				second = append(second, f.of(samples[1][i]))
-			}
-			label := []string{fmt.Sprint(b.o.nodes), fmt.Sprint(bytes), d.systems[0].text, d.systems[1].text, f.name}
-			b.r.addPairs(label, first, second)
+		samples[side] = append(samples[side], s)
+	}
+	for _, f := range figures {
+		var first, second []float64
+		for i := range b.o.pairs {
+			first = append(first, f.of(samples[0][i]))
+			second = append(second, f.of(samples[1][i]))
 		}
+		label := []string{fmt.Sprint(b.o.nodes), fmt.Sprint(bytes), d.systems[0].text, d.systems[1].text, f.name}
+		b.r.addPairs(label, first, second)
 	}
 	return nil
 }
 
 // once runs one side. It tries again with new daemons if no message arrived or the membership changed. On a busy
 // machine, a daemon may not run for longer than the token timeout.
-func (d *duel) once(ctx context.Context, side int, way string, bytes int) (s sample, err error) {
+func (d *duel) once(ctx context.Context, side, bytes int) (s sample, err error) {
 	mayRepeat := func(err error) bool { return errors.Is(err, run.ErrChanged) || errors.Is(err, errNothing) }
 	err = d.b.Retry(ctx, mayRepeat, func() error {
 		err := d.start(ctx)
 		if err == nil {
-			s, err = d.b.run(ctx, d.clusters[side], d.systems[side].service, way, bytes, d.b.o.time)
+			s, err = d.b.run(ctx, d.clusters[side], bytes, d.b.o.time)
 			err = d.clusters[side].Explain(err)
 		}
 		if err == nil {
 			return nil
 		}
 		d.stop()
-		return fmt.Errorf("%s, %d nodes, %d bytes, %s: %w", d.systems[side].text, d.b.o.nodes, bytes, way, err)
+		return fmt.Errorf("%s, %d nodes, %d bytes: %w", d.systems[side].text, d.b.o.nodes, bytes, err)
 	})
 	return s, err
 }
 
 // run measures a cluster once.
-func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes int, length time.Duration) (
-	s sample, err error) {
-	senders := c.members
-	var order string
-	switch way {
-	case load:
-		order = fmt.Sprintf("send %s %d %d %d together", service, bytes, window, lead)
-	case ping:
-		senders = senders[:1]
-		order = fmt.Sprintf("send %s %d 1 %d alone", service, bytes, lead)
-	case idle:
-		senders = nil
-	}
-	if _, err := run.Ask(ctx, senders, order); err != nil {
+func (b *bench) run(ctx context.Context, c *cluster, bytes int, length time.Duration) (s sample, err error) {
+	order := fmt.Sprintf("send agreed %d %d %d", bytes, window, lead)
+	if _, err := run.Ask(ctx, c.members, order); err != nil {
 		return s, err
 	}
 	if err := run.Pause(ctx, warm); err != nil {
 		return s, err
 	}
-	if way != idle {
-		if _, err := run.Ask(ctx, c.members, "mark"); err != nil {
-			return s, err
-		}
+	if _, err := run.Ask(ctx, c.members, "mark"); err != nil {
+		return s, err
 	}
 	daemons, members := run.CPU(c.daemons), run.CPU(c.members)
 	if err := run.Pause(ctx, length); err != nil {
@@ -216,34 +190,25 @@ func (b *bench) run(ctx context.Context, c *cluster, service, way string, bytes 
 	}
 	daemons, members = run.CPU(c.daemons)-daemons, run.CPU(c.members)-members
 	for _, d := range c.daemons {
-		now, peak := d.Memory()
-		if way == idle {
-			peak = now
-		}
+		_, peak := d.Memory()
 		s.memory = max(s.memory, peak/(1<<20))
-	}
-	if way == idle {
-		s.core = 100 * daemons.Seconds() / length.Seconds()
-		return s, nil
 	}
 	reports, err := run.Reports[run.Report](ctx, c.members, "report")
 	if err != nil {
 		return s, err
 	}
-	if _, err := run.Ask(ctx, senders, "stop"); err != nil {
+	if _, err := run.Ask(ctx, c.members, "stop"); err != nil {
 		return s, err
 	}
 	var received float64
 	for i, r := range reports {
 		s.rate += float64(r.Received) / r.Seconds / float64(len(reports))
 		received += float64(r.Received)
-		if i < len(senders) {
-			if r.Own == 0 {
-				return s, fmt.Errorf("%s: %w", c.members[i].Name, errNothing)
-			}
-			s.p50 += r.P50 / float64(len(senders))
-			s.p99 = max(s.p99, r.P99)
+		if r.Own == 0 {
+			return s, fmt.Errorf("%s: %w", c.members[i].Name, errNothing)
 		}
+		s.p50 += r.P50 / float64(len(reports))
+		s.p99 = max(s.p99, r.P99)
 	}
 	s.daemons = daemons.Seconds() * 1e6 / received
 	s.cpu = s.daemons + members.Seconds()*1e6/received
@@ -261,7 +226,7 @@ func (b *bench) sweep(ctx context.Context) map[int]system {
 		}
 		defer c.stop()
 		for _, bytes := range b.o.bytes {
-			m, err := b.run(ctx, c, s.service, load, bytes, b.o.sweeps)
+			m, err := b.run(ctx, c, bytes, b.o.sweeps)
 			if err != nil {
 				return err
 			}
@@ -291,5 +256,5 @@ func (b *bench) sweep(ctx context.Context) map[int]system {
 func candidate(transport string, settings []string) system {
 	name := corosync + "-" + transport
 	text := strings.Join(append([]string{name}, settings...), "+")
-	return system{text: text, name: name, service: "agreed", options: settings}
+	return system{text: text, name: name, options: settings}
 }

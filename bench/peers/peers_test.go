@@ -22,8 +22,8 @@ func parse(args ...string) (*options, error) {
 func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{ // want: part of the error
 		"-against corosync-udpu":                              "",
-		"-what evensong+safe,evensong+binary=OLD":             "",
-		"-against evensong,corosync-udp -measure ping,idle":   "",
+		"-what evensong,evensong+binary=OLD":                  "",
+		"-against evensong,corosync-udp":                      "",
 		"-what evensong+loss=0.01 -against evensong -nodes 8": "",
 		"-parts rings,start -daemons 4,128 -runs 1":           "",
 
@@ -33,7 +33,6 @@ func TestFlags(t *testing.T) {
 
 		"-what corosync":  "-what corosync: the best of a sweep can only be on the other side",
 		"-against spread": "spread: want one of",
-		"-measure rest":   "want some of load,ping",
 		"-nodes 9":        "-nodes 9: want 1 to 8",
 		"-bytes 80":       "want numbers from 88 to 65000",
 		"-pairs 0":        "numbers and times must be positive",
@@ -96,7 +95,7 @@ func TestInterrupt(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		runs := 0
 		b := &bench{Bench: &run.Bench{Log: io.Discard}, o: o}
-		b.once = func(_ *duel, _ context.Context, side int, _ string, _ int) (sample, error) {
+		b.once = func(_ *duel, _ context.Context, side int, _ int) (sample, error) {
 			if runs++; runs > complete {
 				cancel()
 				return sample{}, errors.New("a child has ended")

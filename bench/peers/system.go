@@ -24,7 +24,6 @@ import (
 type system struct {
 	text    string
 	name    string
-	service string   // what its members send with
 	loss    string   // evensong: share of the datagrams that each daemon drops
 	binary  string   // evensong: another program instead of -binary
 	options []string // corosync: settings of totem, NAME=VALUE
@@ -48,15 +47,13 @@ func names() []string {
 
 func parseSystem(text string) (system, error) {
 	words := strings.Split(text, "+")
-	s := system{text: text, name: words[0], service: "agreed"}
+	s := system{text: text, name: words[0]}
 	if !slices.Contains(names(), s.name) {
 		return s, fmt.Errorf("%s: want one of %s", text, strings.Join(names(), ", "))
 	}
 	for _, w := range words[1:] {
 		key, value, _ := strings.Cut(w, "=")
 		switch {
-		case s.name == evensong && run.Services[w] != 0:
-			s.service = w
 		case s.name == evensong && key == "binary":
 			s.binary = value
 		case s.name == evensong && key == "loss":

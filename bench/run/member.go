@@ -59,7 +59,6 @@ type member struct {
 
 	mu      sync.Mutex
 	service string
-	alone   bool   // other members do not send, so they do not acknowledge either
 	window  uint64 // zero unless the member sends
 	lead    uint64 // messages
 	data    []byte
@@ -77,8 +76,8 @@ type member struct {
 // Member is the life of a member. The arguments are its number and the number of members. It prints "ready", then
 // answers each command with a line, until its input ends.
 //
-//	send SERVICE BYTES WINDOW LEAD ALONE   send with a window: at most WINDOW own messages in flight, and at most LEAD
-//	                                       bytes ahead of the slowest receiver. "alone" means without acknowledgments
+//	send SERVICE BYTES WINDOW LEAD         send with a window: at most WINDOW own messages in flight, and at most LEAD
+//	                                       bytes ahead of the slowest receiver
 //	mark                                   reset the measurement
 //	report                                 print a Report as JSON
 //	stop                                   stop sending; the answer comes when all own messages are back
@@ -122,14 +121,14 @@ func (m *member) command(ctx context.Context, c []string) (answer string, err er
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
-	case len(c) == 6 && c[0] == "send":
+	case len(c) == 5 && c[0] == "send":
 		var v [3]int
 		for i := range v {
 			if v[i], err = strconv.Atoi(c[2+i]); err != nil {
 				return "", err
 			}
 		}
-		m.service, m.data, m.alone = c[1], make([]byte, v[0]), c[5] == "alone"
+		m.service, m.data = c[1], make([]byte, v[0])
 		// Acknowledgments arrive one window late.
 		m.lead = max(uint64(v[2]/v[0]), 2)
 		m.window = min(uint64(v[1]), m.lead/2)
@@ -166,7 +165,7 @@ func (m *member) finish(ctx context.Context) (err error) {
 func (m *member) send(ctx context.Context) error {
 	for {
 		flying := m.sent - m.got[m.me]
-		if flying >= m.window || !m.alone && m.sent-m.slowest() >= m.lead && (flying > 0 || !m.isAwaited()) {
+		if flying >= m.window || m.sent-m.slowest() >= m.lead && (flying > 0 || !m.isAwaited()) {
 			return nil
 		}
 		m.stamp(m.data, time.Since(m.start))

@@ -109,7 +109,7 @@ func TestMember(t *testing.T) {
 	}
 	want("", "ready")
 	for _, order := range []string{"100 20 10000", "100 20 500", "100 20 10"} {
-		want("send agreed "+order+" together", "sending")
+		want("send agreed "+order, "sending")
 		want("mark", "marked")
 		for i := range members {
 			for {

@@ -22,7 +22,7 @@ static const int64_t silence = 10000000000; // nothing may arrive for so long be
 static struct link *way;
 static int me, members;
 
-static bool sending, alone, stopping;
+static bool sending, stopping;
 static uint64_t window, lead; // messages
 static size_t bytes;
 static char data[MAX_BYTES];
@@ -104,7 +104,7 @@ static void send_what_may(void) {
 	if (!sending) return;
 	for (;;) {
 		uint64_t flying = sent - got[me];
-		if (flying >= window || (!alone && sent - slowest() >= lead && (flying > 0 || !is_awaited()))) return;
+		if (flying >= window || (sent - slowest() >= lead && (flying > 0 || !is_awaited()))) return;
 		if (!hand_over(now())) return;
 	}
 }
@@ -129,11 +129,11 @@ void received(const void *d, size_t size) {
 }
 
 static void command(char *line) {
-	char service[16], word[16];
+	char service[16];
 	unsigned long b, w, l;
-	if (sscanf(line, "send %15s %lu %lu %lu %15s", service, &b, &w, &l, word) == 5) {
+	if (sscanf(line, "send %15s %lu %lu %lu", service, &b, &w, &l) == 4) {
 		if (b < HEADER || b > MAX_BYTES || w == 0) die(1, "bad command %s", line);
-		bytes = b, lead = l / b > 2 ? l / b : 2, alone = strcmp(word, "alone") == 0;
+		bytes = b, lead = l / b > 2 ? l / b : 2;
 		window = w < lead / 2 ? w : lead / 2; // what the others have is known one window late
 		for (int i = 0; i < members; i++)
 			if (acked[i] < got[me]) acked[i] = got[me]; // all from before has been received by now
