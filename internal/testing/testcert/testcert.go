@@ -40,21 +40,16 @@ type Pair struct {
 func New(t testing.TB) *Authority {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	form := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "test authority"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(1000 * time.Hour),
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
 	der, err := x509.CreateCertificate(rand.Reader, form, form, key.Public(), key)
-	if err != nil {
-		t.Fatal(err)
-	}
+	check(t, err)
 	a := &Authority{t: t, key: key, PEM: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), Pool: x509.NewCertPool()}
-	if a.cert, err = x509.ParseCertificate(der); err != nil {
-		t.Fatal(err)
-	}
+	a.cert, err = x509.ParseCertificate(der)
+	check(t, err)
 	a.Pool.AddCert(a.cert)
 	return a
 }
@@ -64,13 +59,9 @@ func New(t testing.TB) *Authority {
 func (a *Authority) Sign(edit func(*x509.Certificate)) Pair {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	check(a.t, err)
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	check(a.t, err)
 	form := &x509.Certificate{
 		SerialNumber: serial, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(900 * time.Hour),
 		DNSNames: []string{"localhost"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
@@ -80,17 +71,12 @@ func (a *Authority) Sign(edit func(*x509.Certificate)) Pair {
 		edit(form)
 	}
 	der, err := x509.CreateCertificate(rand.Reader, form, a.cert, key.Public(), a.key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	check(a.t, err)
 	secret, err := x509.MarshalPKCS8PrivateKey(key)
-	if err != nil {
-		a.t.Fatal(err)
-	}
+	check(a.t, err)
 	p := Pair{Cert: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), Key: pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: secret})}
-	if p.TLS, err = tls.X509KeyPair(p.Cert, p.Key); err != nil {
-		a.t.Fatal(err)
-	}
+	p.TLS, err = tls.X509KeyPair(p.Cert, p.Key)
+	check(a.t, err)
 	return p
 }
 
@@ -105,9 +91,7 @@ func (p Pair) Files(t testing.TB, dir, name string) (cert, key string) {
 	t.Helper()
 	cert, key = filepath.Join(dir, name+".crt"), filepath.Join(dir, name+".key")
 	for path, data := range map[string][]byte{cert: p.Cert, key: p.Key} {
-		if err := os.WriteFile(path, data, 0o600); err != nil {
-			t.Fatal(err)
-		}
+		check(t, os.WriteFile(path, data, 0o600))
 	}
 	return cert, key
 }
@@ -116,8 +100,14 @@ func (p Pair) Files(t testing.TB, dir, name string) (cert, key string) {
 func (a *Authority) File(dir string) string {
 	a.t.Helper()
 	path := filepath.Join(dir, "ca.crt")
-	if err := os.WriteFile(path, a.PEM, 0o600); err != nil {
-		a.t.Fatal(err)
-	}
+	check(a.t, os.WriteFile(path, a.PEM, 0o600))
 	return path
+}
+
+// check ends the test if err is not nil.
+func check(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
