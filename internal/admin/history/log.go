@@ -179,10 +179,8 @@ func (l *Log) Done() <-chan struct{} {
 // Close stores the last events and ends Run, which must have been called. It waits a second at most.
 func (l *Log) Close() {
 	l.once.Do(func() { close(l.stop) })
-	timer := time.NewTimer(farewell)
-	defer timer.Stop()
 	select {
 	case <-l.done:
-	case <-timer.C:
+	case <-time.After(farewell):
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"evensong/internal/proto/disklog"
 	"evensong/internal/proto/node"
 	"evensong/internal/proto/replica"
+	"evensong/internal/shared/jitter"
 )
 
 // An operator repeats a command that has come too early. A program that embeds the daemon calls right after a start, so
@@ -46,10 +47,8 @@ func await(ctx context.Context, try func() (isFinal bool, err error)) error {
 		if _, isPending := errors.AsType[disklog.Pending](err); isPending {
 			pause *= 10 // each attempt counts all stores
 		}
-		select {
-		case <-time.After(pause):
+		if jitter.Sleep(ctx, pause) {
 			continue
-		case <-ctx.Done():
 		}
 		if why == nil {
 			return ctx.Err()

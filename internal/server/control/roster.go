@@ -12,6 +12,7 @@ import (
 	"evensong/internal/proto/node"
 	"evensong/internal/server/config"
 	"evensong/internal/shared/inproc"
+	"evensong/internal/shared/jitter"
 )
 
 // VoterNames returns the long names of the voters, once the daemons have agreed on them.
@@ -26,8 +27,8 @@ func (c *Control) VoterNames(ctx context.Context) (names []string, err error) {
 				names = append(names, v.Name)
 			}
 		})
-		if err == nil && !isKnown {
-			err = pause(ctx, 10*agreePause)
+		if err == nil && !isKnown && !jitter.Sleep(ctx, 10*agreePause) {
+			err = ctx.Err()
 		}
 		if err != nil {
 			return nil, err
@@ -40,14 +41,6 @@ func (c *Control) VoterNames(ctx context.Context) (names []string, err error) {
 		}
 	}
 	return names, nil
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err()
 }
 
 // memberFor returns the member that has the name of a daemon, or else that short name.

@@ -54,7 +54,6 @@ func (l *epollLoop) accept(i int) {
 			return
 		case unix.EINTR, unix.ECONNABORTED:
 		default:
-			l.stats.AcceptErrors.Add(1)
 			if !isExhausted(err) {
 				l.log(slog.LevelWarn, "cannot accept a client", err)
 				l.pauseAccept()
@@ -95,11 +94,15 @@ func (l *epollLoop) admit(fd int, local bool, peer netip.AddrPort) {
 	l.join(c, local, peer)
 }
 
+// isExhausted reports that the system is out of descriptors or memory for the moment.
+func isExhausted(err error) bool {
+	return err == unix.EMFILE || err == unix.ENFILE || err == unix.ENOBUFS || err == unix.ENOMEM
+}
+
 // admitConn implements shell.
 func (l *epollLoop) admitConn(nc net.Conn) {
 	fd, err := streams.Detach(nc.(*net.TCPConn))
 	if err != nil {
-		l.stats.AcceptErrors.Add(1)
 		l.log(slog.LevelWarn, "cannot accept a client", err)
 		return
 	}
@@ -405,7 +408,6 @@ func (l *epollLoop) write(c *client) {
 		case err == unix.ENOBUFS || err == unix.ENOMEM:
 			// The kernel is short of memory, which is not the peer's fault. And epoll would report at once that the
 			// socket is writable.
-			l.stats.ClientWritesNoMemory.Add(1)
 			l.note(slog.LevelWarn, "the kernel has no memory left to send data to a client; the daemon will try again", slog.String("reason", err.Error()), slog.Duration("retry", memoryPause))
 			l.starved = append(l.starved, c.id)
 			if l.starvedAt == 0 {

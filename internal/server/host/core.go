@@ -404,7 +404,6 @@ func (c *core) beginCloses() {
 func (c *core) timers() {
 	c.noteWork()
 	if d := c.m.Deadline(); d != 0 && d <= c.now && !c.stopped {
-		c.stats.Timers.Add(1)
 		c.m.Advance(c.now, &c.fx)
 		c.perform()
 	}

@@ -114,11 +114,9 @@ func (n *notes) close() {
 	n.closed = true
 	close(n.queue)
 	n.mu.Unlock()
-	timer := time.NewTimer(noteFarewell + n.slack)
-	defer timer.Stop()
 	select {
 	case <-n.done:
-	case <-timer.C:
+	case <-time.After(noteFarewell + n.slack):
 	}
 }
 

@@ -224,7 +224,6 @@ func (l *portableLoop) event(ev event) {
 	case eventAccepted:
 		l.admit(ev.nc, ev.local)
 	case eventAcceptError:
-		l.stats.AcceptErrors.Add(1)
 		l.note(slog.LevelWarn, "cannot accept a client", slog.String("reason", ev.err.Error()))
 	case eventInput:
 		l.input(c, ev.b)

@@ -199,7 +199,7 @@ func (l *portableLoop) writeClient(c *pclient) {
 			to = c.tls
 		}
 		c.securing.Unlock()
-		n, err := l.stats.write(to, job)
+		n, err := patient{to}.Write(job)
 		if !l.post(event{kind: eventWritten, c: c, n: n, err: err}) {
 			return
 		}

@@ -22,10 +22,8 @@ type Stats struct {
 	StateDir statedir.Stats
 
 	Wakeups atomic.Uint64 // how often the loop was woken from sleep
-	Timers  atomic.Uint64 // how often the machine's deadline was due
 
 	Accepts         atomic.Uint64 // accepted connections, including refused ones
-	AcceptErrors    atomic.Uint64 // accept calls that failed
 	RejectsSessions atomic.Uint64 // connections refused because MaxSessions exist
 	RejectsFiles    atomic.Uint64 // connections refused because the process ran out of descriptors
 	Sessions        atomic.Int64  // open sessions; can decrease
@@ -38,7 +36,6 @@ type Stats struct {
 
 	ClientReads, ClientWrites     atomic.Uint64 // system calls (the portable loop: operations)
 	ClientBytesIn, ClientBytesOut atomic.Uint64
-	ClientWritesNoMemory          atomic.Uint64 // writes refused because the kernel was short of memory, and repeated
 	// sessions not read, because the machine accepts no input; can decrease
 	ClientsPaused              atomic.Int64
 	ClientsBlocked             atomic.Int64           // sessions with a peer that does not read at present; can decrease

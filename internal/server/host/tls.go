@@ -88,7 +88,7 @@ func hardened(config *tls.Config) *tls.Config {
 
 // server returns the daemon's side of TLS on c, before the handshake.
 func (s *tlsSide) server(c net.Conn, config *tls.Config) (*tls.Conn, *tlsgate.Conn) {
-	g := s.gate.Wrap(patient{c, s.stats})
+	g := s.gate.Wrap(patient{c})
 	return tls.Server(g, config), g
 }
 
@@ -158,24 +158,17 @@ func handshakeText(err error) string {
 	return text
 }
 
-// patient is a client's connection below TLS.
-type patient struct {
-	net.Conn
-	stats *Stats
-}
+// patient is a client's connection that outlasts a lack of kernel memory. TLS runs on top of it.
+type patient struct{ net.Conn }
 
-// Write implements net.Conn. A lack of kernel memory is not the peer's fault, and crypto/tls writes nothing after a
-// failed write.
-func (p patient) Write(b []byte) (int, error) { return p.stats.write(p.Conn, b) }
-
-// write writes b to a client. If the kernel has no memory for it, which is not the client's fault, write tries again.
-func (s *Stats) write(c net.Conn, b []byte) (int, error) {
-	n, err := c.Write(b)
+// Write implements net.Conn. It tries again if the kernel has no memory: that is not the client's fault, and crypto/tls
+// writes nothing after a failed write.
+func (p patient) Write(b []byte) (int, error) {
+	n, err := p.Conn.Write(b)
 	for errno.Is(err, syscall.ENOBUFS) || errors.Is(err, syscall.ENOMEM) {
-		s.ClientWritesNoMemory.Add(1)
 		time.Sleep(memoryPause)
 		var more int
-		more, err = c.Write(b[n:])
+		more, err = p.Conn.Write(b[n:])
 		n += more
 	}
 	return n, err

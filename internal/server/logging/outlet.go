@@ -71,12 +71,10 @@ func (o *outlet) flush(limit time.Duration) bool {
 	if empty == nil {
 		return true
 	}
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case <-empty:
 		return true
-	case <-timer.C:
+	case <-time.After(limit):
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -287,13 +287,9 @@ func (p *parts) controlConfig(c *config.Config, self int) control.Config {
 
 // interfaceOf names the network interface with an address; empty: none has it, or the system does not say.
 func interfaceOf(a netip.Addr) string {
-	list, _ := net.Interfaces()
-	for _, ifi := range list {
-		addrs, _ := ifi.Addrs()
-		for _, x := range addrs {
-			if p, err := netip.ParsePrefix(x.String()); err == nil && p.Addr().Unmap() == a.WithZone("") && (a.Zone() == "" || a.Zone() == ifi.Name) {
-				return ifi.Name
-			}
+	for ifi, p := range transport.Addresses {
+		if p.Addr().Unmap() == a.WithZone("") && (a.Zone() == "" || a.Zone() == ifi.Name) {
+			return ifi.Name
 		}
 	}
 	return ""

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"evensong/internal/server/config"
+	"evensong/internal/shared/jitter"
 )
 
 // resolveTime is how long a start or a reload waits for host names. The running daemon looks up the others.
@@ -61,10 +62,8 @@ func locate(ctx context.Context, written config.Config, log *slog.Logger, dns co
 			log.Warn("the daemon cannot start yet, and keeps looking up the host names of the file",
 				"reason", err.Error())
 		}
-		select {
-		case <-ctx.Done():
+		if !jitter.Sleep(ctx, wait) {
 			return c, self, err
-		case <-time.After(wait):
 		}
 	}
 }

@@ -71,17 +71,10 @@ func (l *Listed) load() *listing {
 	return l.current.Load()
 }
 
-// localAddrs returns the addresses of this host, without those that the system fails to report.
+// localAddrs returns the addresses of this host.
 func localAddrs() (all []local) {
-	devices, _ := net.Interfaces()
-	for _, d := range devices {
-		addrs, _ := d.Addrs()
-		for _, a := range addrs {
-			p, err := netip.ParsePrefix(a.String())
-			if err == nil {
-				all = append(all, local{p, d.Index})
-			}
-		}
+	for d, p := range Addresses {
+		all = append(all, local{p, d.Index})
 	}
 	return all
 }

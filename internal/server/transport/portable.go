@@ -113,12 +113,12 @@ func (p *Portable) group(cfg Config, g Group, ifi *net.Interface) (err error) {
 	addr := net.UDPAddrFromAddrPort(g.Addr)
 	if g.Addr.Addr().IsMulticast() {
 		if p.is4 {
-			err = errors.Join(p4.SetMulticastTTL(cfg.ttl()), p4.SetMulticastLoopback(cfg.Loop))
+			err = errors.Join(p4.SetMulticastTTL(multicastTTL), p4.SetMulticastLoopback(cfg.Loop))
 			if ifi != nil {
 				err = errors.Join(err, p4.SetMulticastInterface(ifi))
 			}
 		} else {
-			err = errors.Join(p6.SetMulticastHopLimit(cfg.ttl()), p6.SetMulticastLoopback(cfg.Loop))
+			err = errors.Join(p6.SetMulticastHopLimit(multicastTTL), p6.SetMulticastLoopback(cfg.Loop))
 			if ifi != nil {
 				err = errors.Join(err, p6.SetMulticastInterface(ifi))
 			}

@@ -4,6 +4,7 @@ package transport
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -225,7 +226,8 @@ func (b *Batch) probe() error {
 		got, err := unix.Read(p.fds[1], buf)
 		want := rest[:min(probeBytes, len(rest))]
 		if err != nil || !bytes.Equal(buf[:max(got, 0)], want) {
-			return fmt.Errorf("test of segmentation offload: received a datagram of %d bytes, not %d (%w)", got, len(want), cmpErr(err))
+			return fmt.Errorf("test of segmentation offload: received a datagram of %d bytes, not %d (%w)",
+				got, len(want), cmp.Or(err, errContent))
 		}
 		rest = rest[len(want):]
 	}
@@ -236,13 +238,6 @@ func (b *Batch) probe() error {
 const probeBytes = 100
 
 var errContent = errors.New("test of segmentation offload: received wrong content")
-
-func cmpErr(err error) error {
-	if err != nil {
-		return err
-	}
-	return errContent
-}
 
 // readable waits until something waits at a socket.
 func readable(fd int) error {

@@ -61,8 +61,6 @@ type Config struct {
 	// Interface names the network interface that multicast uses. Empty leaves it to Bind's address or, if that is
 	// unspecified, to the system.
 	Interface string
-	// TTL is how many networks a multicast datagram may cross. Zero means 1: it stays on its own network.
-	TTL int
 	// Loop lets multicast datagrams come back to this host. It is needed only where several daemons share a host; a
 	// daemon then gets its own datagrams, too, and must ignore them.
 	Loop bool
@@ -144,9 +142,6 @@ func (c Config) Validate() error {
 	if c.BufferBytes < 0 {
 		errs = append(errs, fmt.Errorf("buffer of %d bytes: must not be negative", c.BufferBytes))
 	}
-	if c.TTL < 0 || c.TTL > 255 {
-		errs = append(errs, fmt.Errorf("ttl %d: must be 0 to 255", c.TTL))
-	}
 	if !(c.Loss >= 0 && c.Loss < 1) {
 		errs = append(errs, fmt.Errorf("loss of %v: must be at least 0 and below 1", c.Loss))
 	}
@@ -192,12 +187,8 @@ func (c Config) WantedBuffer() int {
 	return c.BufferBytes
 }
 
-func (c Config) ttl() int {
-	if c.TTL == 0 {
-		return 1
-	}
-	return c.TTL
-}
+// multicastTTL keeps a multicast datagram on its own network.
+const multicastTTL = 1
 
 // joinsOnMain reports whether the main socket, bound to local, receives datagrams to g once it has joined. A second
 // socket on that port would then take some of them.

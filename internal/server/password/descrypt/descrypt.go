@@ -17,6 +17,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"strings"
 )
 
 // HashSize is the length of a hash: 2 characters of salt, 11 of result.
@@ -71,17 +72,7 @@ func Hash(password []byte, salt string) string {
 }
 
 // six is the value of a character, or -1.
-func six(c byte) int {
-	switch {
-	case c >= 'a' && c <= 'z':
-		return int(c-'a') + 38
-	case c >= 'A' && c <= 'Z':
-		return int(c-'A') + 12
-	case c >= '.' && c <= '9':
-		return int(c - '.')
-	}
-	return -1
-}
+func six(c byte) int { return strings.IndexByte(alphabet, c) }
 
 // saltMask has a bit for each of the 24 pairs of outputs of E that the salt may exchange. The first pair is the
 // leftmost.
