@@ -467,7 +467,7 @@ func (c *Conn) writeLoop() {
 			c.out.fail(&Error{Code: ErrLost, Detail: "writing to the daemon", Err: err})
 			// Read the last frames from the daemon for a short time. The session must end even if the daemon keeps its
 			// side open.
-			c.nc.SetReadDeadline(time.Now().Add(lastWordsTimeout))
+			_ = c.nc.SetReadDeadline(time.Now().Add(lastWordsTimeout)) // it fails only after the reader's end
 			return
 		}
 	}

@@ -3,6 +3,7 @@
 package host
 
 import (
+	"errors"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -96,7 +97,8 @@ func (l *epollLoop) admit(fd int, local bool, peer netip.AddrPort) {
 
 // isExhausted reports that the system is out of descriptors or memory for the moment.
 func isExhausted(err error) bool {
-	return err == unix.EMFILE || err == unix.ENFILE || err == unix.ENOBUFS || err == unix.ENOMEM
+	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE) || errors.Is(err, unix.ENOBUFS) ||
+		errors.Is(err, unix.ENOMEM)
 }
 
 // admitConn implements shell.
