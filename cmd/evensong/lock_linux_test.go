@@ -103,7 +103,9 @@ func jobForms() []jobForm {
 			done
 			kill -STOP $found; kill -9 $found; until [ $(state pid) = gone ]; do sleep .02; done`},
 		{name: "signals while waiting", want: "a\n0", own: true, unlike: "flock has no keeper",
-			script: `. ./lib; waiting; kill -USR1 -$!; kill -STOP $keeper; : >end; wait $!; echo $?`},
+			script: `. ./lib; waiting; kill -USR1 -$!; kill -STOP $keeper
+			sleep 1 # a signal that is still on its way would rightly reach the command
+			: >end; wait $!; echo $?`},
 		{name: "keeper killed while waiting", want: "a\n0", own: true, unlike: "flock has no keeper",
 			script: `. ./lib; waiting; kill -9 $keeper; until [ $(state keeper) = gone ]; do sleep .02; done
 			: >end; wait $!; echo $?`},
