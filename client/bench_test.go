@@ -89,7 +89,7 @@ func BenchmarkMulticast(b *testing.B) {
 // TestAllocations checks the two hot paths. Sending a message allocates nothing. Receiving one allocates the message
 // and its data, or nothing with a pool.
 func TestAllocations(t *testing.T) {
-	c := &Conn{opts: options{maxMessage: MaxMessage}, privateGroup: "#me#d", privateBytes: []byte("#me#d")}
+	c := &Conn{opts: options{maxMessage: MaxMessage}, privateGroup: "#me#d"}
 	c.out.init(1<<20, nil)
 	ctx := t.Context()
 	data := make([]byte, 1000)

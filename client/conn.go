@@ -28,7 +28,6 @@ type Conn struct {
 	opts         options
 	nc           net.Conn
 	privateGroup string
-	privateBytes []byte // the same for encoders
 	version      Version
 
 	in  inbox.Inbox[Event] // events from the reader goroutine to Next
@@ -54,7 +53,6 @@ func newConn(nc net.Conn, o options, privateGroup string, v Version, rest []byte
 		opts:         o,
 		nc:           nc,
 		privateGroup: privateGroup,
-		privateBytes: []byte(privateGroup),
 		version:      v,
 		readerDone:   make(chan struct{}),
 		writerDone:   make(chan struct{}),

@@ -61,8 +61,6 @@ func TestRealSockets(t *testing.T) {
 }
 
 func TestDialFailures(t *testing.T) {
-	hang := make(chan struct{})
-	t.Cleanup(func() { close(hang) })
 	tests := []struct {
 		name   string
 		script func(p *peer)
@@ -501,14 +499,19 @@ func TestSendCanceled(t *testing.T) {
 	c.Close()
 }
 
+// TestAbort: after Abort, the daemon never receives a disconnect message, even if the writer is fast.
 func TestAbort(t *testing.T) {
 	var got []*frame.Message
 	done := make(chan struct{})
-	c := dial(t, serve(t, func(p *peer) {
+	ours, theirs := net.Pipe()
+	go func() {
 		defer close(done)
+		defer theirs.Close()
+		p := &peer{t, theirs}
 		p.accept("#me#d")
 		got = p.drain()
-	}))
+	}()
+	c := dial(t, WithDialFunc(func(context.Context, string, string) (net.Conn, error) { return lateClose{ours}, nil }))
 	if err := c.Join(testContext(t), "g"); err != nil {
 		t.Fatal(err)
 	}
@@ -522,25 +525,6 @@ func TestAbort(t *testing.T) {
 	}
 	if err := c.Close(); err != nil {
 		t.Error(err)
-	}
-}
-
-// TestAbortSaysNothing: after Abort, the daemon never receives a disconnect message, even if the writer is fast.
-func TestAbortSaysNothing(t *testing.T) {
-	var got []*frame.Message
-	done := make(chan struct{})
-	ours, theirs := net.Pipe()
-	go func() {
-		defer close(done)
-		defer theirs.Close()
-		p := &peer{t, theirs}
-		p.accept("#me#d")
-		got = p.drain()
-	}()
-	c := dial(t, WithDialFunc(func(context.Context, string, string) (net.Conn, error) { return lateClose{ours}, nil }))
-	c.Abort()
-	if <-done; len(got) != 0 {
-		t.Errorf("the daemon got %v", got[0].Type)
 	}
 }
 

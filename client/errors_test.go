@@ -28,9 +28,6 @@ func TestCode(t *testing.T) {
 			t.Errorf("errors.Is does not find %v by its number", err)
 		}
 	}
-	if ErrConnectionClosed != ErrLost {
-		t.Error("ErrConnectionClosed and ErrLost differ")
-	}
 }
 
 // TestLimits: the documentation shows the limits as numbers, which are those of the protocol.

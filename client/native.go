@@ -114,8 +114,9 @@ type nativeHandshake struct {
 	parts   frame.NativeAssembly
 }
 
-func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
-	h.parts.Limit = maxNativeHandshake
+// dialNative completes Dial in the Evensong protocol.
+func dialNative(nc net.Conn, o options) (*Conn, error) {
+	h := nativeHandshake{nc: nc, parts: frame.NativeAssembly{Limit: maxNativeHandshake}}
 	hello := frame.NativeHello{Membership: o.membership, PingMillis: uint32(o.ping.Milliseconds()), User: o.name, Program: "evensong client for Go",
 		Capabilities: []string{frame.NativeCapEvict, frame.NativeCapQuery, frame.NativeCapReceipt}}
 	hello.ChecksCluster = o.roams || o.data != nil // a Roamer and package replicated check it
@@ -161,7 +162,7 @@ func (h *nativeHandshake) run(o *options) (*nativeSession, error) {
 	}
 	s.ping = time.Duration(s.welcome.PingMillis) * time.Millisecond
 	s.daemons = peers(s.welcome.Daemons)
-	return s, nil
+	return newConn(nc, o, s.welcome.Private, Version(frame.Ours), h.pending, s), nil
 }
 
 // authenticate selects the methods and sends their credentials.
@@ -305,16 +306,6 @@ func refusal(body []byte) error {
 
 func nativeIllegal(t frame.NativeType, fault frame.NativeFault) error {
 	return &Error{Op: "receive", Code: ErrIllegalMessage, Detail: fmt.Sprintf("%v: %v", t, fault)}
-}
-
-// dialNative completes Dial in the Evensong protocol.
-func dialNative(nc net.Conn, o options) (*Conn, error) {
-	hs := nativeHandshake{nc: nc}
-	s, err := hs.run(&o)
-	if err != nil {
-		return nil, err
-	}
-	return newConn(nc, o, s.welcome.Private, Version(frame.Ours), hs.pending, s), nil
 }
 
 // beat sends a ping if the client has sent nothing for half an interval, or runs the watchdog. It ends with the writer.

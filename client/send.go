@@ -23,27 +23,19 @@ import (
 // A group name has 1 to 31 characters from '$' to '~' in ASCII. In the Evensong protocol it has 1 to 255 bytes of
 // UTF-8, without control characters and '#'.
 func (c *Conn) Join(ctx context.Context, group string) error {
-	if c.native != nil {
-		return c.nativeGroupRequest(ctx, "join", frame.AppendNativeJoin, group)
-	}
-	return c.groupRequest(ctx, "join", frame.AppendJoin, group)
+	return c.groupRequest(ctx, "join", group, frame.AppendJoin, frame.AppendNativeJoin)
 }
 
 // Leave asks the daemon to remove this session from a group. It returns when the request is in the send buffer. The
 // event [SelfLeave] confirms the leave. Leaving a group without being a member has no effect.
 func (c *Conn) Leave(ctx context.Context, group string) error {
-	if c.native != nil {
-		return c.nativeGroupRequest(ctx, "leave", frame.AppendNativeLeave, group)
-	}
-	return c.groupRequest(ctx, "leave", frame.AppendLeave, group)
+	return c.groupRequest(ctx, "leave", group, frame.AppendLeave, frame.AppendNativeLeave)
 }
 
-// nativeGroupRequest sends a join or leave that needs no answer: its request number is zero.
-func (c *Conn) nativeGroupRequest(ctx context.Context, verb string, encode func(dst []byte, request uint32, group string) []byte, group string) error {
-	return c.groupRequest(ctx, verb, func(dst []byte, _, group string) []byte { return encode(dst, 0, group) }, group)
-}
-
-func (c *Conn) groupRequest(ctx context.Context, verb string, encode func(dst []byte, private, group string) []byte, group string) error {
+// groupRequest sends a join or leave with the encoder for the session's protocol.
+func (c *Conn) groupRequest(ctx context.Context, verb, group string,
+	compat func(dst []byte, private, group string) []byte, native func(dst []byte, request uint32, group string) []byte,
+) error {
 	if err := c.checkGroup(group); err != nil {
 		err.Op = verb + " " + strconv.Quote(group)
 		return err
@@ -52,7 +44,11 @@ func (c *Conn) groupRequest(ctx context.Context, verb string, encode func(dst []
 	if err != nil {
 		return wrap(verb+" "+strconv.Quote(group), err)
 	}
-	c.out.commit(encode(buf, c.privateGroup, group))
+	if c.native != nil {
+		c.out.commit(native(buf, 0, group)) // number zero asks for no answer
+	} else {
+		c.out.commit(compat(buf, c.privateGroup, group))
+	}
 	return nil
 }
 
@@ -97,7 +93,7 @@ func (c *Conn) MulticastParts(ctx context.Context, service Service, messType int
 	if err != nil {
 		return wrap(multicastOp(groups), err)
 	}
-	c.out.commit(appendMulticast(buf, c.privateBytes, service, messType, parts, dataBytes, groups))
+	c.out.commit(frame.AppendMulticast(buf, c.privateGroup, frame.Type(service), messType, groups, parts...))
 	return nil
 }
 

@@ -131,8 +131,8 @@ func (w *watchdog) tick(ctx context.Context, c *Conn) bool {
 	if isDue && !w.probed {
 		w.probed = true
 		c.out.push(func(buf []byte) []byte {
-			parts, self := [][]byte{[]byte(probeData)}, []string{c.privateGroup}
-			return appendMulticast(buf, c.privateBytes, Reliable, probeType, parts, len(probeData), self)
+			self := []string{c.privateGroup}
+			return frame.AppendMulticast(buf, c.privateGroup, frame.TypeReliable, probeType, self, []byte(probeData))
 		})
 	}
 	if w.quiet >= handshakeTicks && w.pending == nil {

@@ -61,8 +61,8 @@ func (c *Conn) checkGroup(name string) *Error {
 
 // checkDestination accepts group names and private groups.
 func checkDestination(name string) *Error {
-	if frame.LegalGroup(name) {
-		return nil
+	if !strings.HasPrefix(name, "#") {
+		return checkGroup(name)
 	}
 	if _, _, ok := frame.SplitPrivate(name); ok {
 		return nil
@@ -70,33 +70,11 @@ func checkDestination(name string) *Error {
 	if strings.HasPrefix(name, "#!") && len(name) < frame.NameSize && strings.Count(name, "#") == 2 {
 		return nil // the short name of a session in the Evensong protocol
 	}
-	if len(name) > 0 && name[0] == '#' {
-		detail := fmt.Sprintf("%q is not a private group of the form #name#daemon", name)
-		if len(name) >= frame.NameSize {
-			detail += fmt.Sprintf(" with at most %d bytes", frame.NameSize-1)
-		}
-		return &Error{Code: ErrIllegalGroup, Detail: detail}
+	detail := fmt.Sprintf("%q is not a private group of the form #name#daemon", name)
+	if len(name) >= frame.NameSize {
+		detail += fmt.Sprintf(" with at most %d bytes", frame.NameSize-1)
 	}
-	return &Error{Code: ErrIllegalGroup, Err: frame.CheckGroup(name)}
-}
-
-// appendMulticast encodes a message whose data is in pieces. The caller has checked the sizes.
-func appendMulticast(dst, private []byte, service Service, messType int16, parts [][]byte, dataBytes int, groups []string) []byte {
-	h := frame.Header{
-		Type:      frame.Type(service),
-		Name:      private,
-		NumGroups: int32(len(groups)),
-		Hint:      frame.NewHint(messType, frame.LittleEndian),
-		DataLen:   int32(dataBytes),
-	}
-	dst = h.Append(dst)
-	for _, g := range groups {
-		dst = frame.AppendName(dst, g)
-	}
-	for _, p := range parts {
-		dst = append(dst, p...)
-	}
-	return dst
+	return &Error{Code: ErrIllegalGroup, Detail: detail}
 }
 
 // hostOrder is this machine's byte order.
@@ -165,12 +143,9 @@ func (r *reader) frameEvent(m *frame.Message) (Event, error) {
 		view.setCause(v.Cause, changed)
 		return view, nil
 	case frame.KindTransition:
-		t := &Transition{Group: r.names.get(m.Name)}
 		// A body that is too short leaves the zero ID: which view ends is known without it.
-		if id, ok := frame.ParseTransition(m); ok {
-			t.ID = ViewID(id)
-		}
-		return t, nil
+		id, _ := frame.ParseTransition(m)
+		return &Transition{Group: r.names.get(m.Name), ID: ViewID(id)}, nil
 	case frame.KindSelfLeave:
 		return &SelfLeave{Group: r.names.get(m.Name)}, nil
 	case frame.KindUnknown:

@@ -48,13 +48,20 @@ func AppendKill(dst []byte, private string) []byte {
 // MulticastSize returns the size of a message, from a client or to one.
 func MulticastSize(groups, data int) int { return HeaderSize + NameSize*groups + data }
 
-// AppendMulticast writes a multicast (client-protocol 4.4).
-func AppendMulticast(dst []byte, private string, t Type, messType int16, groups []string, data []byte) []byte {
-	dst = appendHead(dst, t, private, len(groups), NewHint(messType, LittleEndian), len(data))
+// AppendMulticast writes a multicast whose data is the concatenation of parts (client-protocol 4.4).
+func AppendMulticast(dst []byte, private string, t Type, messType int16, groups []string, parts ...[]byte) []byte {
+	data := 0
+	for _, p := range parts {
+		data += len(p)
+	}
+	dst = appendHead(dst, t, private, len(groups), NewHint(messType, LittleEndian), data)
 	for _, g := range groups {
 		dst = AppendName(dst, g)
 	}
-	return append(dst, data...)
+	for _, p := range parts {
+		dst = append(dst, p...)
+	}
+	return dst
 }
 
 // MulticastType returns the type word for a service.

@@ -3,6 +3,7 @@
 package frame
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 )
@@ -73,44 +74,41 @@ var codes = [...]struct {
 	{ErrIllegalReceivers, "ILLEGAL_RECEIVERS", "receivers are not members of the view"},
 }
 
-// Known reports whether the protocol defines c.
-func (c Code) Known() bool {
-	for i := range codes {
-		if codes[i].code == c {
-			return true
+// describe returns the name and the sentence of c. Both are empty for an unknown code.
+func (c Code) describe() (name, text string) {
+	for _, known := range codes {
+		if known.code == c {
+			return known.name, known.text
 		}
 	}
-	return false
+	return "", ""
+}
+
+// Known reports whether the protocol defines c.
+func (c Code) Known() bool {
+	name, _ := c.describe()
+	return name != ""
 }
 
 // String returns the protocol's name, such as "REJECT_AUTH".
 func (c Code) String() string {
-	for i := range codes {
-		if codes[i].code == c {
-			return codes[i].name
-		}
-	}
-	return "code " + strconv.Itoa(int(c))
+	name, _ := c.describe()
+	return cmp.Or(name, "code "+strconv.Itoa(int(c)))
 }
 
 // Error returns a sentence with the name and the number.
 func (c Code) Error() string {
-	for i := range codes {
-		if codes[i].code == c {
-			return fmt.Sprintf("%s (%s, %d)", codes[i].text, codes[i].name, int(c))
-		}
+	name, text := c.describe()
+	if name == "" {
+		return fmt.Sprintf("unknown result code %d", int(c))
 	}
-	return fmt.Sprintf("unknown result code %d", int(c))
+	return fmt.Sprintf("%s (%s, %d)", text, name, int(c))
 }
 
 // Text returns the sentence of Error without the name and the number.
 func (c Code) Text() string {
-	for i := range codes {
-		if codes[i].code == c {
-			return codes[i].text
-		}
-	}
-	return c.Error()
+	_, text := c.describe()
+	return cmp.Or(text, c.Error())
 }
 
 // Byte returns the code as it is sent in a handshake.

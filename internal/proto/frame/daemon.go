@@ -104,11 +104,10 @@ func (v *View) Size() int {
 // AppendView writes the view for members of the set with number mine. The members at one daemon are in one set, except
 // in interim views.
 func AppendView(dst []byte, v *View, mine int) []byte {
-	dst = v.Order.AppendUint32(dst, uint32(TypeRegMemb|TypeOfCause(v.Cause))|v.Order.mark())
-	dst = AppendName(dst, v.Group)
-	h := Header{Order: v.Order, NumGroups: int32(len(v.Members)), Hint: NewHint(0, v.Order)}
+	h := Header{Type: TypeRegMemb | TypeOfCause(v.Cause), Order: v.Order, Name: []byte(v.Group)}
+	h.NumGroups, h.Hint = int32(len(v.Members)), NewHint(0, v.Order)
 	h.DataLen = int32(v.Size() - HeaderSize - NameSize*len(v.Members))
-	dst = h.appendCounts(dst)
+	dst = h.Append(dst)
 	for _, m := range v.Members {
 		dst = AppendName(dst, m)
 	}

@@ -282,7 +282,7 @@ func TestParseConnect(t *testing.T) {
 		}
 	}
 	c := Connect{Flags: 0x11}
-	if !c.Membership() || c.Priority() != 1 {
+	if !c.Membership() {
 		t.Error("flags")
 	}
 }

@@ -48,7 +48,7 @@ func (v Version) String() string { return fmt.Sprintf("%d.%d.%d", v.Major, v.Min
 //	+------+------+---------------------+------+---+-----------+
 type Connect struct {
 	Version Version
-	Flags   byte   // as sent: bit 0 membership, bits 4 to 7 priority
+	Flags   byte   // as sent: bit 0 membership, bits 4 to 7 a priority without effect
 	User    string // private name; if it is empty, the daemon chooses one
 }
 
@@ -60,9 +60,6 @@ const MaxConnect = 5 + MaxUserName
 
 // Membership reports whether the client wants membership messages.
 func (c *Connect) Membership() bool { return c.Flags&FlagMembership != 0 }
-
-// Priority returns 0 to 15. Clients send 0 or 1, and the value has no effect.
-func (c *Connect) Priority() uint8 { return c.Flags >> 4 }
 
 // ParseConnect reads a connect message from the start of b. n is its size, or zero if it is incomplete. code is the
 // refusal to send, or zero. The rules are those of client-protocol 2.1, in their order. ParseConnect returns a code as

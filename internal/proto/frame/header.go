@@ -2,10 +2,7 @@
 
 package frame
 
-import (
-	"math/bits"
-	"strconv"
-)
+import "math/bits"
 
 // Sizes and limits (client-protocol 3.5).
 const (
@@ -14,8 +11,6 @@ const (
 	MaxGroups = 100
 	// MaxBody is the maximum size of names and data together, from a client to a daemon. Each name has 32 bytes.
 	MaxBody = 144000 - HeaderSize
-	// MaxFrame is the maximum size of a frame from a client.
-	MaxFrame = HeaderSize + MaxBody
 	// SafeGroups and SafeBody are the limits of a Spread daemon of version 4.4.0. It drops messages with more groups,
 	// and crashes after more bytes. Clients that may connect to one must respect these limits.
 	SafeGroups = 43
@@ -60,10 +55,6 @@ func (h *Header) Parse(b []byte) {
 func (h *Header) Append(dst []byte) []byte {
 	dst = h.Order.AppendUint32(dst, uint32(h.Type)&^Mark|h.Order.mark())
 	dst = AppendName(dst, h.Name)
-	return h.appendCounts(dst)
-}
-
-func (h *Header) appendCounts(dst []byte) []byte {
 	dst = h.Order.AppendUint32(dst, uint32(h.NumGroups))
 	dst = append(dst, h.Hint[:]...)
 	return h.Order.AppendUint32(dst, uint32(h.DataLen))
@@ -98,12 +89,7 @@ var faultTexts = [...]string{
 }
 
 // String returns a sentence without a full stop.
-func (f Fault) String() string {
-	if int(f) < len(faultTexts) {
-		return faultTexts[f]
-	}
-	return "Fault(" + strconv.Itoa(int(f)) + ")"
-}
+func (f Fault) String() string { return faultTexts[f] }
 
 // CheckClient checks a header from a client (client-protocol 4.5, and 4.6 where a Spread daemon behaves wrongly).
 // private is the private name of the session. It does not allocate.

@@ -118,19 +118,12 @@ func (g Groups) All() iter.Seq2[int, []byte] {
 }
 
 // Strings returns copies of the names. The strings share one allocation.
-func (g Groups) Strings() []string { return appendStrings(make([]string, 0, g.Len()), g) }
-
-func appendStrings(dst []string, g Groups) []string {
-	all := string(g)
-	for len(all) >= NameSize {
-		field := all[:NameSize]
-		if i := strings.IndexByte(field, 0); i >= 0 {
-			field = field[:i]
-		}
-		dst = append(dst, field)
-		all = all[NameSize:]
+func (g Groups) Strings() []string {
+	all, names := string(g), make([]string, g.Len())
+	for i := range names {
+		names[i], _, _ = strings.Cut(all[i*NameSize:][:NameSize], "\x00")
 	}
-	return dst
+	return names
 }
 
 // appendGroups copies the names of g to dst and clears the bytes after their NULs. Those bytes can be memory of the

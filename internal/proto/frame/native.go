@@ -200,12 +200,7 @@ var nativeFaultTexts = [...]string{
 }
 
 // String returns a sentence without a full stop.
-func (f NativeFault) String() string {
-	if int(f) < len(nativeFaultTexts) {
-		return nativeFaultTexts[f]
-	}
-	return "NativeFault(" + strconv.Itoa(int(f)) + ")"
-}
+func (f NativeFault) String() string { return nativeFaultTexts[f] }
 
 // NativeHeaderSize is the size of the header of a frame.
 //
@@ -385,6 +380,16 @@ func (r *reader) rest() []byte {
 		return nil
 	}
 	return r.take(len(r.b))
+}
+
+// sentence reads the rest as UTF-8.
+func (r *reader) sentence() string {
+	b := r.rest()
+	if !utf8.Valid(b) {
+		r.bad(NativeFaultText)
+		return ""
+	}
+	return string(b)
 }
 
 // end returns the fault, also if bytes are left.

@@ -5,7 +5,6 @@ package frame
 import (
 	"encoding/binary"
 	"strconv"
-	"unicode/utf8"
 
 	"evensong/internal/proto/evs"
 )
@@ -73,15 +72,12 @@ const NativeReceiptSize = NativeHeaderSize + 4
 //
 //	request 4
 func AppendNativeReceipt(dst []byte, request uint32) []byte {
-	at := len(dst)
-	return endNative(binary.LittleEndian.AppendUint32(beginNative(dst, NativeReceipt), request), at, 0)
+	return appendNumber(dst, NativeReceipt, request)
 }
 
 // ParseNativeReceipt reads the body of a RECEIPT frame.
 func ParseNativeReceipt(body []byte) (request uint32, fault NativeFault) {
-	r := reader{b: body}
-	request = r.u32()
-	return request, r.end()
+	return ParseNativeNumber(body)
 }
 
 // NativeRejectInfo says that the daemon refused a request, which had no effect. The session continues. After
@@ -113,15 +109,8 @@ func AppendNativeReject(dst []byte, i *NativeRejectInfo) []byte {
 func ParseNativeReject(body []byte) (i NativeRejectInfo, fault NativeFault) {
 	r := reader{b: body}
 	i = NativeRejectInfo{Request: r.u32(), Code: Code(r.u8()), Type: NativeType(r.u8()), Group: r.bytes()}
-	sentence := r.rest()
-	if !utf8.Valid(sentence) {
-		r.bad(NativeFaultText)
-	}
-	if fault = r.end(); fault != NativeFine {
-		return NativeRejectInfo{}, fault
-	}
-	i.Sentence = string(sentence)
-	return i, NativeFine
+	i.Sentence = r.sentence()
+	return i, r.end()
 }
 
 // NativeQueryFlags describe the answer to a query.

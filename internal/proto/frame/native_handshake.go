@@ -163,10 +163,7 @@ func ParseNativeMethods(body []byte) (methods []NativeMethod, fault NativeFault)
 		}
 		methods = append(methods, NativeMethod{string(name), flags&1 != 0, flags&2 != 0})
 	}
-	if fault = r.end(); fault != NativeFine {
-		return nil, fault
-	}
-	return methods, NativeFine
+	return methods, r.end()
 }
 
 // AppendNativeChoice writes the CHOICE frame: the methods to run, in order.
@@ -288,10 +285,7 @@ func ParseNativeWelcome(body []byte) (w NativeWelcomeInfo, fault NativeFault) {
 	}
 	w.Capabilities = r.names(int(count)).Strings()
 	w.Daemons = r.daemons()
-	if fault = r.end(); fault != NativeFine {
-		return NativeWelcomeInfo{}, fault
-	}
-	return w, NativeFine
+	return w, r.end()
 }
 
 // AppendNativeDaemons writes the DAEMONS frame, which replaces the list of the welcome.
@@ -304,10 +298,7 @@ func AppendNativeDaemons(dst []byte, daemons []NativeDaemon) []byte {
 func ParseNativeDaemons(body []byte) (list []NativeDaemon, fault NativeFault) {
 	r := reader{b: body}
 	list = r.daemons()
-	if fault = r.end(); fault != NativeFine {
-		return nil, fault
-	}
-	return list, NativeFine
+	return list, r.end()
 }
 
 // NativeCloseInfo is the reason why a connection ends (evensong-protocol 2.5). Texts are copies.
@@ -346,12 +337,9 @@ func ParseNativeClose(body []byte) (c NativeCloseInfo, fault NativeFault) {
 	r := reader{b: body}
 	code := Code(r.u8())
 	r.zero(1)
-	reason, sentence := r.name(), r.rest()
-	if !utf8.Valid(sentence) || !utf8.Valid(reason) {
+	c = NativeCloseInfo{code, string(r.name()), r.sentence()}
+	if !utf8.ValidString(c.Reason) {
 		r.bad(NativeFaultText)
 	}
-	if fault = r.end(); fault != NativeFine {
-		return c, fault
-	}
-	return NativeCloseInfo{code, string(reason), string(sentence)}, NativeFine
+	return c, r.end()
 }

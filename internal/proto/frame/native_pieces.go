@@ -2,7 +2,10 @@
 
 package frame
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"slices"
+)
 
 // A body longer than NativeFragment is sent in pieces (evensong-protocol 3). The first frame has the type of the body
 // and the flag that more follows. It begins with the length of the whole body in four bytes. The next frames have type
@@ -34,9 +37,7 @@ func endNative(dst []byte, at int, stream uint16) []byte {
 	first := NativeFragment - 4 // bytes of the body in the first frame
 	body := at + NativeHeaderSize
 	pieces := (n - first + NativeFragment - 1) / NativeFragment
-	for range 4 + pieces*NativeHeaderSize {
-		dst = append(dst, 0)
-	}
+	dst = append(dst, make([]byte, 4+pieces*NativeHeaderSize)...)
 	// Pieces move towards the end, so start with the last one.
 	for i := pieces - 1; i >= 0; i-- {
 		from := body + first + i*NativeFragment
@@ -126,9 +127,6 @@ func (a *NativeAssembly) Add(h NativeHeader, body []byte) (t NativeType, whole [
 	t, whole = p.t, p.buf
 	a.bytes -= p.want
 	a.want -= p.want
-	last := len(a.parts) - 1
-	a.parts[i] = a.parts[last]
-	a.parts[last] = nativePart{}
-	a.parts = a.parts[:last]
+	a.parts = slices.Delete(a.parts, i, i+1)
 	return t, whole, true, NativeFine
 }

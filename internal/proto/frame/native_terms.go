@@ -2,10 +2,7 @@
 
 package frame
 
-import (
-	"encoding/binary"
-	"unicode/utf8"
-)
+import "encoding/binary"
 
 // NativeTermsInfo says when the sessions of a connection end. Only a daemon that has sent NativeDataTerms knows TERMS.
 //
@@ -64,13 +61,6 @@ func AppendNativeGrant(dst []byte, g NativeGrantInfo) []byte {
 // ParseNativeGrant reads the body of a GRANT frame.
 func ParseNativeGrant(body []byte) (g NativeGrantInfo, fault NativeFault) {
 	r := reader{b: body}
-	terms, sentence := r.terms(), r.rest()
-	if !utf8.Valid(sentence) {
-		r.bad(NativeFaultText)
-	}
-	fault = r.end()
-	if fault != NativeFine {
-		return NativeGrantInfo{}, fault
-	}
-	return NativeGrantInfo{terms, string(sentence)}, NativeFine
+	g = NativeGrantInfo{r.terms(), r.sentence()}
+	return g, r.end()
 }

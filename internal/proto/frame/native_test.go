@@ -3,13 +3,10 @@
 package frame
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/hex"
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"reflect"
 	"strings"
 	"testing"
@@ -236,37 +233,21 @@ func two[T any](v T, fault NativeFault) (any, NativeFault) { return v, fault }
 
 func TestNativeGolden(t *testing.T) {
 	const file = "testdata/native.txt"
+	var text strings.Builder
+	text.WriteString("# One unit of the Evensong protocol on each line: its name, then its bytes. " +
+		"TestNativeGolden has what they mean.\n")
+	for _, c := range nativeCases() {
+		fmt.Fprintf(&text, "%s: %x\n", c.name, c.bytes)
+	}
 	if *update {
-		var out strings.Builder
-		out.WriteString("# One unit of the Evensong protocol on each line: its name, then its bytes. TestNativeGolden has what they mean.\n")
-		for _, c := range nativeCases() {
-			fmt.Fprintf(&out, "%s: %x\n", c.name, c.bytes)
-		}
-		testtext.WriteFile(t, file, out.String())
+		testtext.WriteFile(t, file, text.String())
 	}
-	f, err := os.Open(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	golden := map[string][]byte{}
-	for s := bufio.NewScanner(f); s.Scan(); {
-		if name, digits, ok := strings.Cut(s.Text(), ": "); ok && name[0] != '#' {
-			b, err := hex.DecodeString(digits)
-			if err != nil {
-				t.Fatalf("%s: %v", name, err)
-			}
-			golden[name] = b
-		}
+	if string(testtext.ReadFile(t, file)) != text.String() {
+		t.Errorf("the frames differ from %s:\n%s", file, &text)
 	}
 	seen := map[NativeType]bool{NativePiece: true}
 	for _, c := range nativeCases() {
-		b := golden[c.name]
-		delete(golden, c.name)
-		if !bytes.Equal(b, c.bytes) {
-			t.Errorf("%s is written\n%x, want\n%x", c.name, c.bytes, b)
-			continue
-		}
+		b := c.bytes
 		if c.name == "hello" {
 			h, n, fault := ParseNativeHello(b)
 			if fault != NativeFine || n != len(b) || !reflect.DeepEqual(h, c.want) {
@@ -282,9 +263,6 @@ func TestNativeGolden(t *testing.T) {
 		if got, fault := parseNative(h.Type, b[NativeHeaderSize:]); fault != NativeFine || !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s is read as\n%+v (%v), want\n%+v", c.name, got, fault, c.want)
 		}
-	}
-	for name := range golden {
-		t.Errorf("%s is in the file only", name)
 	}
 	for typ := range nativeTypeNames {
 		if !seen[typ] {

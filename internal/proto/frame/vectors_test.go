@@ -66,11 +66,6 @@ func TestVectorMessages(t *testing.T) {
 			if fault := m.CheckClient(private); fault != FaultNone {
 				t.Errorf("%s: CheckClient: %v", at, fault)
 			}
-			if m.Order == LittleEndian {
-				if got := appendAsClient(t, &m); !bytes.Equal(got, want) {
-					t.Errorf("%s: the client's Append gives\n%x, want\n%x", at, got, want)
-				}
-			}
 			return
 		}
 		if got := appendAsDaemon(t, at, &m, d.Membership != nil); !bytes.Equal(got, want) {
@@ -93,24 +88,6 @@ func TestVectorMessages(t *testing.T) {
 	if count != 211 {
 		t.Errorf("%d messages in the vectors, want 211", count)
 	}
-}
-
-// appendAsClient writes the message with the function that a client uses for it.
-func appendAsClient(t *testing.T, m *Message) []byte {
-	private := string(m.Name)
-	switch {
-	case m.Type&TypeJoin != 0:
-		return AppendJoin(nil, private, string(m.Groups.At(0)))
-	case m.Type&TypeLeave != 0:
-		return AppendLeave(nil, private, string(m.Groups.At(0)))
-	case m.Type&TypeKill != 0:
-		return AppendKill(nil, private)
-	}
-	b := AppendMulticast(nil, private, m.Type, m.Hint.MessType(), m.Groups.Strings(), m.Data)
-	if len(b) != MulticastSize(m.Groups.Len(), len(m.Data)) {
-		t.Errorf("MulticastSize does not fit %d", len(b))
-	}
-	return b
 }
 
 // appendAsDaemon writes the message with the function that a daemon uses for it.

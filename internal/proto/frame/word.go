@@ -4,6 +4,7 @@ package frame
 
 import (
 	"encoding/binary"
+	"math/bits"
 	"strconv"
 	"strings"
 
@@ -148,21 +149,10 @@ func (t Type) String() string {
 
 // Service returns the requested service. It is false unless the word has exactly one of the six bits.
 func (t Type) Service() (evs.Service, bool) {
-	switch t & MaskRegular {
-	case TypeUnreliable:
-		return evs.Unreliable, true
-	case TypeReliable:
-		return evs.Reliable, true
-	case TypeFIFO:
-		return evs.FIFO, true
-	case TypeCausal:
-		return evs.Causal, true
-	case TypeAgreed:
-		return evs.Agreed, true
-	case TypeSafe:
-		return evs.Safe, true
+	if bits.OnesCount32(uint32(t&MaskRegular)) != 1 {
+		return 0, false
 	}
-	return 0, false
+	return evs.Unreliable + evs.Service(bits.TrailingZeros32(uint32(t))), true
 }
 
 // TypeOf returns the type word of a service, or zero for any other value.
@@ -175,17 +165,11 @@ func TypeOf(s evs.Service) Type {
 
 // Cause returns the cause of a view. It is false unless there is exactly one.
 func (t Type) Cause() (evs.Cause, bool) {
-	switch t & MaskCause {
-	case TypeCausedByJoin:
-		return evs.CausedByJoin, true
-	case TypeCausedByLeave:
-		return evs.CausedByLeave, true
-	case TypeCausedByDisconnect:
-		return evs.CausedByDisconnect, true
-	case TypeCausedByNetwork:
-		return evs.CausedByNetwork, true
+	t &= MaskCause
+	if bits.OnesCount32(uint32(t)) != 1 {
+		return 0, false
 	}
-	return 0, false
+	return evs.CausedByJoin + evs.Cause(bits.TrailingZeros32(uint32(t/TypeCausedByJoin))), true
 }
 
 // TypeOfCause returns the bit of a cause, or zero for any other value.

@@ -114,7 +114,6 @@ type Info struct {
 	User       string // private name; the node chooses it if the client gave none
 	Private    string // "#user#daemon"
 	Membership bool   // receives membership messages
-	Priority   uint8  // 0 to 15; has no effect
 
 	// In the Evensong protocol.
 	Program      string        // name of the client's program
@@ -153,12 +152,7 @@ var noteTexts = [...]string{
 }
 
 // String returns a sentence without a full stop.
-func (k NoteKind) String() string {
-	if k > 0 && int(k) < len(noteTexts) {
-		return noteTexts[k]
-	}
-	return "NoteKind(" + strconv.Itoa(int(k)) + ")"
-}
+func (k NoteKind) String() string { return noteTexts[k] }
 
 // Note is an ignored request. The shell logs and counts it.
 type Note struct {

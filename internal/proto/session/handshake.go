@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/netip"
+	"slices"
 	"time"
 
 	"evensong/internal/proto/access"
@@ -68,7 +69,7 @@ func (m *Machine) readConnect(now time.Duration, b []byte, fx *Effects) int {
 		m.Close(now, ReasonPlain, fx)
 		return taken
 	}
-	m.info = Info{Version: c.Version, User: c.User, Membership: c.Membership(), Priority: c.Priority()}
+	m.info = Info{Version: c.Version, User: c.User, Membership: c.Membership()}
 	m.transition(now, StateName)
 	fx.Ops = append(fx.Ops, Op{Kind: OpName, Name: c.User})
 	return n - before
@@ -161,52 +162,52 @@ func (m *Machine) check(method int, credentials []byte) bool {
 	return c == nil || c(m.peer, credentials)
 }
 
-// readChoice collects and checks the chosen methods (client-protocol 2.3). A repeated method counts once.
+// readChoice collects and checks the chosen methods (client-protocol 2.3).
 func (m *Machine) readChoice(now time.Duration, b []byte, fx *Effects) int {
 	taken := m.collect(b, frame.AuthChoiceSize)
 	if int(m.have) < frame.AuthChoiceSize {
 		return taken
 	}
-	chosen := frame.ParseAuthChoice(m.small[:])
-	run := make([]uint8, 0, len(m.cfg.Methods))
-	add := func(i int) {
-		if !bytes.Contains(run, []byte{uint8(i)}) {
-			run = append(run, uint8(i))
-		}
-	}
-	for _, name := range chosen {
-		i := m.chosen(name)
-		if i < 0 {
-			m.refusal = fmt.Sprintf("this daemon does not offer the authentication method %q", name)
-			m.Close(now, ReasonAuth, fx)
-			return taken
-		}
-		add(i)
-	}
-	if len(chosen) == 0 {
-		m.refusal = "the client chose no authentication method"
+	m.refusal = m.choose(frame.ParseAuthChoice(m.small[:]))
+	if m.refusal != "" {
 		m.Close(now, ReasonAuth, fx)
 		return taken
 	}
-	listed := len(run)
-	for i := range m.cfg.Methods {
-		if m.cfg.Methods[i].Required {
-			add(i)
-		}
-	}
-	for _, i := range run[listed:] {
-		if m.cfg.Methods[i].CredentialBytes > 0 {
-			// Refuse now. The client does not know that it must send credentials, so both sides would wait for each
-			// other.
-			m.refusal = fmt.Sprintf("this daemon requires the authentication method %q", m.cfg.Methods[i].Name)
-			m.Close(now, ReasonAuth, fx)
-			return taken
-		}
-	}
-	m.run, m.yes = run, true
 	m.have = 0
 	m.runMethods(now, fx)
 	return taken
+}
+
+// choose sets the methods to run: the chosen ones, and then the required ones. A repeated method counts once. The
+// result is the reason for a refusal, or empty.
+func (m *Machine) choose(names []string) (refusal string) {
+	run := make([]uint8, 0, len(m.cfg.Methods))
+	for _, name := range names {
+		i := m.chosen(name)
+		if i < 0 {
+			return fmt.Sprintf("this daemon does not offer the authentication method %q", name)
+		}
+		if !slices.Contains(run, uint8(i)) {
+			run = append(run, uint8(i))
+		}
+	}
+	if len(run) == 0 {
+		return "the client chose no authentication method"
+	}
+	for i := range m.cfg.Methods {
+		a := &m.cfg.Methods[i]
+		if !a.Required || slices.Contains(run, uint8(i)) {
+			continue
+		}
+		if a.CredentialBytes > 0 {
+			// Refuse now. The client does not know that it must send credentials, so both sides would wait for each
+			// other.
+			return fmt.Sprintf("this daemon requires the authentication method %q", a.Name)
+		}
+		run = append(run, uint8(i))
+	}
+	m.run, m.yes = run, true
+	return ""
 }
 
 // method returns the index of a method that a client may choose, or -1. Names are case-sensitive.

@@ -3,8 +3,10 @@
 package session
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -226,15 +228,8 @@ func New(cfg *Config, peer netip.Addr, now time.Duration) *Machine {
 		peer = netip.IPv4Unspecified()
 	}
 	m := &Machine{cfg: cfg, rules: cfg.Rules, peer: peer.Unmap(), state: StateConnect}
-	m.deadline = now + orDefault(cfg.ConnectTimeout, DefaultConnectTimeout)
+	m.deadline = now + cmp.Or(cfg.ConnectTimeout, DefaultConnectTimeout)
 	return m
-}
-
-func orDefault(d, def time.Duration) time.Duration {
-	if d == 0 {
-		return def
-	}
-	return d
 }
 
 // HandleInput handles bytes from the client and returns how many it consumed. The caller keeps the rest and passes it
@@ -243,8 +238,8 @@ func orDefault(d, def time.Duration) time.Duration {
 // memory with b: see Op.
 //
 // room is the number of bytes of frames that the node can take. In an open session HandleInput consumes nothing if room
-// is zero or less. It still delivers the message that exceeds room, so requests can exceed room by frame.MaxFrame
-// bytes. So back-pressure reaches senders (client-protocol 6). The handshake needs no room.
+// is zero or less. It still delivers the message that exceeds room, so requests can exceed room by one frame.
+// So back-pressure reaches senders (client-protocol 6). The handshake needs no room.
 //
 // At the end of the client's stream, the caller passes all received bytes before it calls HandleClosed, because
 // complete messages count (client-protocol 4.3).
@@ -370,18 +365,14 @@ func (m *Machine) Close(now time.Duration, why Reason, fx *Effects) {
 
 // transition changes the state. No other function does. It also sets the timer of the new state.
 func (m *Machine) transition(now time.Duration, to State) {
-	ok := to == StateClosed
-	for _, s := range allowed[m.state] {
-		ok = ok || s == to
-	}
-	if !ok {
+	if to != StateClosed && !slices.Contains(allowed[m.state], to) {
 		panic(fmt.Sprintf("session: transition from %v to %v", m.state, to))
 	}
 	from := m.state
 	m.state, m.have = to, 0
 	switch to {
 	case StateAuth:
-		m.deadline = now + orDefault(m.cfg.AuthTimeout, DefaultAuthTimeout)
+		m.deadline = now + cmp.Or(m.cfg.AuthTimeout, DefaultAuthTimeout)
 	case StateCredentials, StateLogin:
 		// StateAuth has set one limit for the whole authentication.
 	case StateConnect, StateName, StateOpen, StateClosed:

@@ -144,7 +144,7 @@ func opString(op *Op) string {
 	case OpName:
 		return fmt.Sprintf("name %q", op.Name)
 	case OpEstablished:
-		return fmt.Sprintf("established %s memb=%v prio=%d v=%v", op.Info.Private, op.Info.Membership, op.Info.Priority, op.Info.Version)
+		return fmt.Sprintf("established %s memb=%v v=%v", op.Info.Private, op.Info.Membership, op.Info.Version)
 	case OpJoin, OpLeave:
 		if op.Request != 0 {
 			return nativeOpString(op)
@@ -219,7 +219,7 @@ const accepted = "\x01\x04\x04\x00\x04#u#d"
 // the name decided at once and later.
 func TestHandshake(t *testing.T) {
 	null := config(Null())
-	est := "established #u#d memb=true prio=0 v=4.4.0"
+	est := "established #u#d memb=true v=4.4.0"
 	creds := func(user, pw string) string { return string(frame.EncodePassword(user, pw, false)) }
 	rows := []struct {
 		what   string
@@ -234,9 +234,9 @@ func TestHandshake(t *testing.T) {
 		// 2.1
 		{what: "accepted", in: connect("u") + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, est}},
 		{what: "empty name", in: connect("") + choice("NULL"), out: "\x05NULL \x01\x04\x04\x00\x07#r1-1#d",
-			ops: []string{`name ""`, "established #r1-1#d memb=true prio=0 v=4.4.0"}},
-		{what: "priority, no membership", in: "\x04\x04\x00\x10\x01u" + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, "established #u#d memb=false prio=1 v=4.4.0"}},
-		{what: "future version", in: "\x7f\x63\x00\x01\x01u" + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=127.99.0"}},
+			ops: []string{`name ""`, "established #r1-1#d memb=true v=4.4.0"}},
+		{what: "priority, no membership", in: "\x04\x04\x00\x10\x01u" + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, "established #u#d memb=false v=4.4.0"}},
+		{what: "future version", in: "\x7f\x63\x00\x01\x01u" + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, "established #u#d memb=true v=127.99.0"}},
 		{what: "version 69.1", in: "E\x01\x00\x01\x01u", out: "\x05NULL ", ops: []string{`name "u"`}},
 		{what: "version 69.86.1", in: "EV\x01\x01\x01u", out: "\x05NULL ", ops: []string{`name "u"`}},
 		{what: "version 22.1", in: "\x16\x01\x00\x01\x01u", out: "\x05NULL ", ops: []string{`name "u"`}},
@@ -288,15 +288,15 @@ func TestHandshake(t *testing.T) {
 		{what: "join behind", in: connect("u") + choice("NULL") + string(frame.AppendJoin(nil, "#u#d", "g")), out: "\x05NULL " + accepted, ops: []string{`name "u"`, est, `join "g"`}},
 
 		// 2.6
-		{what: "3.1", in: "\x03\x01\x01\x01u", out: "\x01\x04\x04\x04#u#d", ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.1.0"}},
-		{what: "3.14", in: "\x03\x0e\x01\x01u", out: "\x01\x04\x04\x04#u#d", ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.14.0"}},
-		{what: "3.15.2", in: "\x03\x0f\x02\x01\x01u", out: accepted, ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.15.2"}},
-		{what: "3.16", in: "\x03\x10\x00\x01\x01u" + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.16.0"}},
-		{what: "3.15, join behind", in: "\x03\x0f\x02\x01\x01u" + string(frame.AppendJoin(nil, "#u#d", "g")), out: accepted, ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.15.2", `join "g"`}},
+		{what: "3.1", in: "\x03\x01\x01\x01u", out: "\x01\x04\x04\x04#u#d", ops: []string{`name "u"`, "established #u#d memb=true v=3.1.0"}},
+		{what: "3.14", in: "\x03\x0e\x01\x01u", out: "\x01\x04\x04\x04#u#d", ops: []string{`name "u"`, "established #u#d memb=true v=3.14.0"}},
+		{what: "3.15.2", in: "\x03\x0f\x02\x01\x01u", out: accepted, ops: []string{`name "u"`, "established #u#d memb=true v=3.15.2"}},
+		{what: "3.16", in: "\x03\x10\x00\x01\x01u" + choice("NULL"), out: "\x05NULL " + accepted, ops: []string{`name "u"`, "established #u#d memb=true v=3.16.0"}},
+		{what: "3.15, join behind", in: "\x03\x0f\x02\x01\x01u" + string(frame.AppendJoin(nil, "#u#d", "g")), out: accepted, ops: []string{`name "u"`, "established #u#d memb=true v=3.15.2", `join "g"`}},
 		{what: "3.15, IP no", cfg: config(Null(), ipNo), in: "\x03\x0f\x02\x01\x01u", out: "\xf7", ops: []string{`name "u"`}, close: ReasonAuth},
-		{what: "3.15, IP yes", cfg: config(ipYes), in: "\x03\x0f\x02\x01\x01u", out: accepted, ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.15.2"}},
+		{what: "3.15, IP yes", cfg: config(ipYes), in: "\x03\x0f\x02\x01\x01u", out: accepted, ops: []string{`name "u"`, "established #u#d memb=true v=3.15.2"}},
 		{what: "3.15, nothing for it", cfg: config(pword), in: "\x03\x0f\x02\x01\x01u", out: "\xf7", ops: []string{`name "u"`}, close: ReasonNoMethod},
-		{what: "3.15, IP required and not offered, yes", cfg: config(Null(), unlisted(ipYes)), in: "\x03\x0f\x02\x01\x01u", out: accepted, ops: []string{`name "u"`, "established #u#d memb=true prio=0 v=3.15.2"}},
+		{what: "3.15, IP required and not offered, yes", cfg: config(Null(), unlisted(ipYes)), in: "\x03\x0f\x02\x01\x01u", out: accepted, ops: []string{`name "u"`, "established #u#d memb=true v=3.15.2"}},
 		{what: "3.15, IP required and not offered, no", cfg: config(Null(), unlisted(ipNo)), in: "\x03\x0f\x02\x01\x01u", out: "\xf7", ops: []string{`name "u"`}, close: ReasonAuth},
 		{what: "3.15, password required", cfg: config(Null(), required(pword)), in: "\x03\x0f\x02\x01\x01u", out: "\xf7", ops: []string{`name "u"`}, close: ReasonAuth},
 	}
@@ -740,7 +740,7 @@ func TestRandomStreams(t *testing.T) {
 	for seed := range testseed.Of(t, 10, 30) {
 		rnd := rand.New(rand.NewPCG(seed, 2))
 		in := []byte(connect("u") + choice("NULL"))
-		want := []string{`name "u"`, "established #u#d memb=true prio=0 v=4.4.0"}
+		want := []string{`name "u"`, "established #u#d memb=true v=4.4.0"}
 		for range rnd.IntN(30) {
 			o := frame.Order(rnd.IntN(2))
 			h := frame.Header{Order: o, Name: []byte("#u#d"), Hint: frame.NewHint(int16(rnd.Uint32()), frame.Order(rnd.IntN(2)))}

@@ -3,7 +3,7 @@
 package session
 
 import (
-	"bytes"
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -166,12 +166,7 @@ func (m *Machine) hello(now time.Duration, h *frame.NativeHello, fx *Effects) {
 	fx.Ops = append(fx.Ops, Op{Kind: OpName, Name: h.User})
 }
 
-func (m *Machine) messageLimit() int {
-	if m.cfg.MessageLimit == 0 {
-		return frame.DefaultNativeMessage
-	}
-	return m.cfg.MessageLimit
-}
+func (m *Machine) messageLimit() int { return cmp.Or(m.cfg.MessageLimit, frame.DefaultNativeMessage) }
 
 // offerNative sends the list of authentication methods (evensong-protocol 2.2).
 func (m *Machine) offerNative(now time.Duration, fx *Effects) {
@@ -194,40 +189,18 @@ func (m *Machine) offerNative(now time.Duration, fx *Effects) {
 	m.transition(now, StateAuth)
 }
 
-// chooseNative checks the chosen methods (evensong-protocol 2.3). A repeated method counts once.
+// chooseNative checks the chosen methods (evensong-protocol 2.3).
 func (m *Machine) chooseNative(now time.Duration, body []byte, fx *Effects) {
 	names, fault := frame.ParseNativeChoice(body)
 	if fault != frame.NativeFine {
 		m.malformed(now, frame.NativeChoice, fault, fx)
 		return
 	}
-	run := make([]uint8, 0, len(m.cfg.Methods))
-	for name := range names.All() {
-		i := m.chosen(string(name))
-		if i < 0 {
-			m.closeNative(now, ReasonAuth, fmt.Sprintf("this daemon does not offer the authentication method %q", name), fx)
-			return
-		}
-		if !bytes.Contains(run, []byte{uint8(i)}) {
-			run = append(run, uint8(i))
-		}
-	}
-	if len(run) == 0 {
-		m.closeNative(now, ReasonAuth, "the client chose no authentication method", fx)
+	refusal := m.choose(names.Strings())
+	if refusal != "" {
+		m.closeNative(now, ReasonAuth, refusal, fx)
 		return
 	}
-	for i := range m.cfg.Methods {
-		a := &m.cfg.Methods[i]
-		if !a.Required || bytes.Contains(run, []byte{uint8(i)}) {
-			continue
-		}
-		if a.CredentialBytes > 0 {
-			m.closeNative(now, ReasonAuth, fmt.Sprintf("this daemon requires the authentication method %q", a.Name), fx)
-			return
-		}
-		run = append(run, uint8(i))
-	}
-	m.run, m.yes = run, true
 	m.runMethods(now, fx)
 }
 
@@ -551,11 +524,8 @@ func (m *Machine) sayClose(why Reason, fx *Effects) {
 	if code == 0 || why == ReasonStorage || why == ReasonName { // the Spread protocol has no codes for these
 		code = frame.ErrConnectionClosed
 	}
-	sentence := why.Sentence(m.cfg.Reader)
-	if o.sentence != "" {
-		sentence = o.sentence
-	}
-	if !utf8.ValidString(sentence) {
+	sentence := o.sentence
+	if sentence == "" || !utf8.ValidString(sentence) {
 		sentence = why.Sentence(m.cfg.Reader)
 	}
 	fx.Out = frame.AppendNativeClose(fx.Out, &frame.NativeCloseInfo{Code: code, Reason: why.String(), Sentence: sentence})

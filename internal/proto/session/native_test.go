@@ -82,7 +82,7 @@ func heard(t *testing.T, out []byte) (list []string) {
 // TestNativeHandshake: each row arrives in one write and byte by byte, with the name decided at once and later.
 func TestNativeHandshake(t *testing.T) {
 	null := config(Null())
-	est := "established #u#d memb=true prio=0 v=0.0.0"
+	est := "established #u#d memb=true v=0.0.0"
 	longest := strings.Repeat("ü", 126) // 252 of 252 bytes
 	creds := func(user, pw string) string {
 		return string(frame.AppendNativeCredentials(nil, "PWORD", frame.EncodePassword(user, pw, false)))
@@ -97,8 +97,8 @@ func TestNativeHandshake(t *testing.T) {
 		close  Reason
 	}{
 		{what: "plain", in: hello("u") + nativeChoice("NULL"), out: []string{"METHODS[{NULL false false}]"}, ops: []string{`name "u"`, est}},
-		{what: "invented name", in: hello("") + nativeChoice("NULL"), out: []string{"METHODS"}, ops: []string{`name ""`, "established #r1-1#d memb=true prio=0 v=0.0.0"}},
-		{what: "longest name", in: hello(longest) + nativeChoice("NULL"), out: []string{"METHODS"}, ops: []string{fmt.Sprintf("name %q", longest), "established #" + longest + "#d memb=true prio=0 v=0.0.0"}},
+		{what: "invented name", in: hello("") + nativeChoice("NULL"), out: []string{"METHODS"}, ops: []string{`name ""`, "established #r1-1#d memb=true v=0.0.0"}},
+		{what: "longest name", in: hello(longest) + nativeChoice("NULL"), out: []string{"METHODS"}, ops: []string{fmt.Sprintf("name %q", longest), "established #" + longest + "#d memb=true v=0.0.0"}},
 		{what: "too long a name", in: hello(longest + "x"), decide: methodNo, out: []string{"CLOSE -5 illegal-name: invalid user name"}, close: ReasonIllegalName},
 		{what: "short mark", in: hello("!1"), decide: methodNo, out: []string{"CLOSE -5 illegal-name"}, close: ReasonIllegalName},
 		{what: "number sign", in: hello("a#b"), decide: methodNo, out: []string{"CLOSE -5 illegal-name"}, close: ReasonIllegalName},

@@ -4,7 +4,6 @@ package session
 
 import (
 	"fmt"
-	"strconv"
 
 	"evensong/internal/proto/buf"
 )
@@ -48,19 +47,6 @@ const (
 	TooManyBytes            // the hard limit in bytes; close with ReasonSlowBytes
 	TooManyMessages         // the message limit; close with ReasonSlowMessages
 )
-
-// String returns the name in lower case.
-func (v Verdict) String() string {
-	switch v {
-	case Queued:
-		return "queued"
-	case TooManyBytes:
-		return "too many bytes"
-	case TooManyMessages:
-		return "too many messages"
-	}
-	return "Verdict(" + strconv.Itoa(int(v)) + ")"
-}
 
 // Reason returns why the session ends, or zero if it does not.
 func (v Verdict) Reason() Reason {
@@ -341,14 +327,18 @@ func (q *Queue) dropPacked() {
 	}
 }
 
+// flightEnd returns the index of the first segment without bytes in flight, and the size of the earlier ones.
+func (q *Queue) flightEnd() (end, bytes int) {
+	for end = q.first; bytes < q.inFlight; end++ {
+		bytes += q.segs[end].end - q.segs[end].off
+	}
+	return end, bytes
+}
+
 // Discard releases everything and closes the queue. Bytes in flight stay until Written.
 func (q *Queue) Discard() {
 	q.closed = true
-	keep, flying := q.first, 0
-	for flying < q.inFlight {
-		flying += q.segs[keep].end - q.segs[keep].off
-		keep++
-	}
+	keep, flying := q.flightEnd()
 	for _, s := range q.segs[keep:] {
 		q.pinned -= s.pin
 		s.b.Release()
@@ -370,11 +360,7 @@ func (q *Queue) maybeCompact() {
 	if q.pinned <= pinFactor*q.bytes+pinSlack || q.pinned <= q.compacted {
 		return
 	}
-	at, flying := q.first, 0
-	for flying < q.inFlight {
-		flying += q.segs[at].end - q.segs[at].off
-		at++
-	}
+	at, _ := q.flightEnd()
 	// The number of bytes to copy determines the size of the packed buffer.
 	total := 0
 	for i := at; i < len(q.segs); {

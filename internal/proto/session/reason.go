@@ -144,19 +144,11 @@ func (r Reason) Sentence(reader advice.Reader) string {
 	if hasLimit {
 		return reader.Sprintf(reasonTexts[r].text, limit)
 	}
-	if int(r) < len(reasonTexts) {
-		return reasonTexts[r].text
-	}
-	return "unknown reason " + strconv.Itoa(int(r))
+	return reasonTexts[r].text
 }
 
 // Code returns the code for a client in the handshake, or zero if the connection closes without an answer.
-func (r Reason) Code() frame.Code {
-	if int(r) < len(reasonTexts) {
-		return reasonTexts[r].code
-	}
-	return 0
-}
+func (r Reason) Code() frame.Code { return reasonTexts[r].code }
 
 // Wanted reports whether to write the waiting bytes before the connection closes. A client that has requested the end
 // does not want them (client-protocol 4.3). A client that does not read would not receive them.
