@@ -209,9 +209,4 @@ var dropTexts = [...]string{
 }
 
 // String describes the event, for logs.
-func (d Drop) String() string {
-	if d >= DropNoRecord && d <= DropGivenUp {
-		return dropTexts[d]
-	}
-	return fmt.Sprintf("Drop(%d)", uint8(d))
-}
+func (d Drop) String() string { return dropTexts[d] }

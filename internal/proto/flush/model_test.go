@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/internal/proto/evs"
 	"evensong/internal/sim/check"
 	"evensong/internal/testing/testseed"
 )
@@ -17,8 +16,6 @@ import (
 // not answer and messages that overtake others. The checkers of VS-1 to VS-9 check the users' records.
 func TestModel(t *testing.T) {
 	total := map[string]int64{}
-	causes := map[evs.Cause]int{}
-	wrapped, evicted := 0, 0
 	for seed := range testseed.Of(t, 20, 60) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			w := newWorld(t, seed, 1+int(seed%4), 2+int(seed%5))
@@ -32,21 +29,6 @@ func TestModel(t *testing.T) {
 					total[r.Rule] += r.Antecedents
 				}
 			}
-			for i := range w.trace {
-				if w.trace[i].Kind == evs.TraceVSView {
-					causes[w.trace[i].View.Cause]++
-				}
-			}
-			for _, c := range w.comps {
-				for _, e := range c.log {
-					if e.send.Type == TypeVulnerable {
-						wrapped++
-					}
-					if e.send.Kind == SendEvict {
-						evicted++
-					}
-				}
-			}
 		})
 	}
 	for _, rule := range check.RuleNames() {
@@ -54,7 +36,6 @@ func TestModel(t *testing.T) {
 			t.Errorf("nothing in all runs tests %s", rule)
 		}
 	}
-	t.Logf("antecedents %v; views by %v; in the last components %d messages wrapped, %d requests to evict", total, causes, wrapped, evicted)
 }
 
 // VS-8 without faults: a member that does not answer is removed, and every request is followed by a view in time.

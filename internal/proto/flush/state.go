@@ -97,12 +97,7 @@ var reasonTexts = [...]string{
 }
 
 // String is a short sentence.
-func (r Reason) String() string {
-	if r >= ReasonPending && r <= ReasonTooMuchPostponed {
-		return reasonTexts[r]
-	}
-	return fmt.Sprintf("Reason(%d)", uint8(r))
-}
+func (r Reason) String() string { return reasonTexts[r] }
 
 // Refusal says why the machine refused a request of the user. Nothing was sent.
 type Refusal uint8
@@ -134,9 +129,4 @@ var refusalTexts = [...]string{
 }
 
 // Error says what is possible.
-func (r Refusal) Error() string {
-	if r >= RefuseGroup && r <= RefuseParam {
-		return refusalTexts[r]
-	}
-	return fmt.Sprintf("Refusal(%d)", uint8(r))
-}
+func (r Refusal) Error() string { return refusalTexts[r] }

@@ -168,12 +168,7 @@ var dropNames = [...]string{
 }
 
 // String is the reason in words.
-func (d Drop) String() string {
-	if d >= DropMalformed && int(d) < len(dropNames) {
-		return dropNames[d]
-	}
-	return fmt.Sprintf("Drop(%d)", uint8(d))
-}
+func (d Drop) String() string { return dropNames[d] }
 
 // NoteKind is the subject of a Note.
 type NoteKind uint8
@@ -203,12 +198,7 @@ var noteNames = [...]string{
 }
 
 // String is the lower-case word.
-func (k NoteKind) String() string {
-	if k >= NoteDrop && int(k) < len(noteNames) {
-		return noteNames[k]
-	}
-	return fmt.Sprintf("NoteKind(%d)", uint8(k))
-}
+func (k NoteKind) String() string { return noteNames[k] }
 
 // Note is an event to log or count. Kind decides which fields are set.
 type Note struct {

@@ -55,12 +55,7 @@ const (
 var stateNames = [...]string{Fresh: "fresh", Stable: "stable", Transitional: "transitional", Exchange: "exchange", Aborted: "aborted", Learning: "learning"}
 
 // String is the lower-case word.
-func (s State) String() string {
-	if int(s) < len(stateNames) {
-		return stateNames[s]
-	}
-	return fmt.Sprintf("State(%d)", uint8(s))
-}
+func (s State) String() string { return stateNames[s] }
 
 // moves are the transitions that exist (EVS-6).
 var moves = [...][]State{

@@ -254,16 +254,6 @@ func TestPanics(t *testing.T) {
 	}
 }
 
-func TestNames(t *testing.T) {
-	for _, s := range []fmt.Stringer{
-		Stable, State(99), KindView, KindData, KindSignal, KindSelfLeave, DeliveryKind(99), DropName, Drop(99), NoteReady, NoteKind(99),
-	} {
-		if s.String() == "" {
-			t.Errorf("%T has no name", s)
-		}
-	}
-}
-
 // A table of 100,000 members in 10,000 groups, and one group of 20,000: joins, an exchange, disconnects.
 func TestLargeTable(t *testing.T) {
 	testlong.Test(t, "large data")

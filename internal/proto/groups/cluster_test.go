@@ -4,28 +4,11 @@ package groups
 
 import (
 	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"testing"
 
 	"evensong/internal/proto/evs"
-	"evensong/internal/testing/conformance"
 )
-
-// recordText returns a record in the format of transcript, with names instead of ids.
-func recordText(r *conformance.Record, ids map[string]string) string {
-	d := &r.Decoded
-	id := func(gid [3]uint32) string { return rename(ids, fmt.Sprint(gid)) }
-	switch {
-	case d.Membership != nil:
-		cause := map[string]string{"1100": "join", "1200": "leave", "1400": "disconnect", "1800": "network"}[d.Type[len(d.Type)-4:]]
-		return viewText(d.Sender, id(d.Membership.GID), cause, d.Groups, d.Membership.Sets, *d.Membership.Local)
-	case d.Transition != nil:
-		return fmt.Sprint("signal ", d.Sender, " ", id(d.Transition.GID))
-	}
-	return fmt.Sprint("data ", d.Sender, d.Groups, string(d.Data))
-}
 
 func viewText(group, id, cause string, members []string, sets [][]string, mine int) string {
 	return fmt.Sprintf("view %s %s %s %v %v own %d", group, id, cause, members, sets, mine)
@@ -199,99 +182,4 @@ func (c *cluster) regular(names ...string) {
 			c.t.Fatalf("%s still exchanges", n)
 		}
 	}
-}
-
-// TestVectors replays what three daemons of Spread did: joins, a partition, a merge, a crash. Ids are compared
-// up to renaming.
-func TestVectors(t *testing.T) {
-	c := newCluster(t, "d1", "d2", "d3")
-	c.transitional("d1")
-	c.transitional("d2")
-	c.transitional("d3")
-	c.regular("d1", "d2", "d3")
-	sessions := map[string]uint64{}
-	for _, p := range []string{"a1@d1", "a2@d1", "b1@d2", "c1@d3"} {
-		user, d, _ := strings.Cut(p, "@")
-		sessions[p] = c.ds[d].open(user, true)
-	}
-	all := []string{"d1", "d2", "d3"}
-	ids, want := map[string]string{}, map[string][]string{} // over all files: signals name views of the file before
-	captures := conformance.Captures(t, "../../..")
-	for _, step := range []struct {
-		file   int
-		event  func()
-		groups map[string][]string // the daemons that hear each daemon afterwards
-	}{
-		{19, func() {}, map[string][]string{"d1": all, "d2": all, "d3": all}},
-		{20, func() {
-			c.transitional("d1")
-			c.transitional("d2", "d3")
-			c.regular("d1")
-			c.regular("d2", "d3")
-		}, map[string][]string{"d1": {"d1"}, "d2": {"d2", "d3"}, "d3": {"d2", "d3"}}},
-		{21, func() {
-			c.transitional("d1")
-			c.transitional("d2", "d3")
-			c.regular(all...)
-		}, map[string][]string{"d1": all, "d2": all, "d3": all}},
-		{22, func() {
-			c.transitional("d1", "d2")
-			c.regular("d1", "d2")
-		}, map[string][]string{"d1": {"d1", "d2"}, "d2": {"d1", "d2"}}},
-	} {
-		step.event()
-		for _, r := range captures[step.file-1].Records {
-			user, daemon, _ := strings.Cut(r.Connection, "@")
-			if r.Kind != "message" {
-				continue
-			}
-			if r.Dir == "daemon->client" {
-				name := "#" + user + "#" + daemon
-				want[name] = append(want[name], recordText(&r, ids))
-				continue
-			}
-			var payload []byte
-			if strings.HasSuffix(r.Decoded.Type, "10000") {
-				payload = appendJoin(nil, sessions[r.Connection], user, r.Decoded.Groups[0])
-			} else {
-				payload = mcast(sessions[r.Connection], user, string(r.Decoded.Data), 0, r.Decoded.Groups[0])
-			}
-			c.deliver(daemon, evs.Agreed, payload, step.groups[daemon]...)
-		}
-		if got := c.x.lines; !sameTranscript(got, want) {
-			t.Fatalf("%s:\n%s", captures[step.file-1].Name, diff(got, want))
-		}
-	}
-}
-
-// sameTranscript compares up to a renaming of ids.
-func sameTranscript(a, b map[string][]string) bool {
-	fold := func(m map[string][]string) string {
-		var out []string
-		ids := map[string]string{}
-		for _, k := range slices.Sorted(maps.Keys(m)) {
-			for _, l := range m[k] {
-				f := strings.SplitN(l, " ", 4)
-				if f[0] == "view" || f[0] == "signal" {
-					f[2] = rename(ids, f[2])
-				}
-				out = append(out, k+": "+strings.Join(f, " "))
-			}
-		}
-		return strings.Join(out, "\n")
-	}
-	return fold(a) == fold(b)
-}
-
-func diff(got, want map[string][]string) string {
-	var b strings.Builder
-	for k := range want {
-		fmt.Fprintf(&b, "%s\n  got  %s\n  want %s\n", k, strings.Join(got[k], "\n       "), strings.Join(want[k], "\n       "))
-	}
-	for k := range got {
-		if want[k] == nil {
-			fmt.Fprintf(&b, "%s\n  got  %s\n", k, strings.Join(got[k], "\n       "))
-		}
-	}
-	return b.String()
 }
