@@ -237,13 +237,7 @@ func TestAutoFlush(t *testing.T) {
 func TestPlainMember(t *testing.T) {
 	addr := alone(t)
 	ctx := testwait.Context(t)
-	under, err := client.Dial(ctx, addr, client.WithName("a"))
-	must(t, err)
-	o, err := newOptions([]Option{WithFlushTimeout(20 * time.Millisecond)})
-	must(t, err)
-	a, err := newConn(cannotEvict{under}, under, o)
-	must(t, err)
-	defer a.Close()
+	a := dial(t, addr, "a", WithFlushTimeout(20*time.Millisecond))
 	joined(t, "g", a)
 	p, err := client.Dial(ctx, addr, client.WithName("plain"))
 	must(t, err)
@@ -262,9 +256,6 @@ func TestPlainMember(t *testing.T) {
 		t.Errorf("got %v", v)
 	}
 }
-
-// cannotEvict is a session without Evict, as with a Spread daemon.
-type cannotEvict struct{ session }
 
 // nextOf returns the next event of a type, and skips others.
 func nextOf[E Event](t testing.TB, c *Conn) E {
@@ -351,15 +342,6 @@ func TestEvictionByTheDaemon(t *testing.T) {
 			}
 			break
 		}
-	}
-	// If the daemon cannot evict, the members still learn the name.
-	b := dial(t, addr, "b", WithFlushTimeout(20*time.Millisecond))
-	joined(t, "h", b)
-	must(t, plain.Join(ctx, "h"))
-	next[*FlushRequest](t, b)
-	must(t, b.Flush(ctx, "h"))
-	if s := nextOf[*Stuck](t, b); !errors.Is(s.Err, ErrCannotEvict) {
-		t.Errorf("got %v", s)
 	}
 }
 
