@@ -60,10 +60,7 @@ type Cluster struct {
 	seed uint64
 
 	tokenTimeout time.Duration
-	rollCall     membership.RollCall
-	voters       []string
-	usesTCP      bool
-	refuses      bool
+	cfg          Config
 
 	net     *network.Network // its mutex guards everything below, also in daemons and connections
 	daemons []*daemon
@@ -97,10 +94,7 @@ func (cfg Config) start(t testing.TB, tokenTimeout time.Duration, daemons []stri
 	if !slices.Contains([]string{"", "udp", "tcp"}, cfg.Transport) {
 		t.Fatalf(`start: Transport is %q; use "udp" or "tcp"`, cfg.Transport)
 	}
-	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout}
-	c.rollCall = cfg.rollCall
-	c.usesTCP, c.refuses = cfg.Transport == "tcp", cfg.refuses
-	c.voters = strings.Fields(cfg.voters)
+	c := &Cluster{t: t, seed: cfg.Seed, tokenTimeout: tokenTimeout, cfg: cfg}
 	for i, name := range daemons {
 		if err := checkName(name); err != nil {
 			t.Fatalf("start daemon %q: %v", name, err)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -113,8 +114,8 @@ func (d *daemon) start() {
 	cfg.Ring.Tune = ring.DefaultTune
 	cfg.Ring.TuneLong = ring.DefaultTuneLong
 	cfg.Ring.TuneGlobal = ring.DefaultTuneGlobal
-	cfg.Membership.RollCall = c.rollCall
-	if c.usesTCP {
+	cfg.Membership.RollCall = c.cfg.rollCall
+	if c.cfg.Transport == "tcp" {
 		cfg.Ring.Larger = largerPacketBytes
 		cfg.Membership.Dials = true
 		cfg.Peers = slices.Delete(cfg.Peers, d.Index, d.Index+1) // a daemon does not dial itself
@@ -122,8 +123,8 @@ func (d *daemon) start() {
 		d.carrier = newCarrier(d)
 	}
 	cfg.Daemons, cfg.Voters, cfg.DataVoters = cfg.Listed, cfg.Listed, replica.DefaultVoters(cfg.Listed)
-	if len(c.voters) > 0 {
-		cfg.DataVoters = c.voters
+	if c.cfg.voters != "" {
+		cfg.DataVoters = strings.Fields(c.cfg.voters)
 	}
 	if d.faults.configure != nil {
 		d.faults.configure(&cfg)
@@ -408,7 +409,7 @@ func (c *Cluster) sendUDP(from *daemon, s *packet.Send) {
 		if arrives {
 			c.net.After(took, func() { to.receive(from.Addr, b) })
 		}
-		if arrives && c.refuses && to.node == nil {
+		if arrives && c.cfg.refuses && to.node == nil {
 			from.after(2*took, func() { from.handleRefusal(addr) })
 		}
 	}
