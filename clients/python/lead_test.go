@@ -10,8 +10,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"strconv"
-	"strings"
 	"testing"
 
 	"evensong/internal/testing/interop"
@@ -84,40 +82,5 @@ func TestLeadTogether(t *testing.T) {
 	}
 	if err := errors.Join(in.Close(), cmd.Wait(), s.Lead(t.Context(), "mailer", nothing)); err != nil {
 		t.Error(err)
-	}
-}
-
-// waitersScript lets some tasks take one lock in turn, and prints the processor time in nanoseconds for each turn.
-const waitersScript = `
-import asyncio, evensong, sys, time
-address, tasks, turns = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
-async def work(space):
-    for _ in range(turns // tasks):
-        async with space.lock("l"):
-            pass
-async def main():
-    async with evensong.AsyncSpace(address) as space:
-        began = time.process_time_ns()
-        await asyncio.gather(*(work(space) for _ in range(tasks)))
-        print((time.process_time_ns() - began) // turns)
-asyncio.run(main())
-`
-
-// BenchmarkWaiters measures the processor time that a Python program needs for a lock, among few and many waiters.
-func BenchmarkWaiters(b *testing.B) {
-	_, addrs := interop.Cluster(b, 1)
-	for _, tasks := range []string{"10", "1000"} {
-		b.Run(tasks, func(b *testing.B) {
-			sum := 0.0
-			for b.Loop() {
-				out, err := python(b, "-c", waitersScript, addrs[0], tasks, "3000").CombinedOutput()
-				cost, wrong := strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
-				if err := errors.Join(err, wrong); err != nil {
-					b.Fatalf("%v\n%s", err, out)
-				}
-				sum += cost
-			}
-			b.ReportMetric(sum/float64(b.N), "cpu-ns/lock")
-		})
 	}
 }
