@@ -108,14 +108,11 @@ func (o *object) isDiskLog() bool {
 	if o.kind != update.Log {
 		return false
 	}
-	isDisk := disklog.IsBase(o.entries.Get(o.entries.Find(baseKey)).Value)
-	if !isDisk {
-		o.entries.From(storeKey, func(e btree.Entry) bool {
-			isDisk = bytes.HasPrefix(e.Key, storeKey)
-			return false
-		})
+	if disklog.IsBase(o.entries.Get(o.entries.Find(baseKey)).Value) {
+		return true
 	}
-	return isDisk
+	it := o.entries.Seek(storeKey)
+	return it.IsValid() && bytes.HasPrefix(it.Key(), storeKey)
 }
 
 // maxDescribing bounds the entries that scanDescribing reads.

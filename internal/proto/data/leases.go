@@ -187,14 +187,12 @@ func (s *State) dropLease(sp *space, id btree.LeaseID, l lease) {
 }
 
 // firstLeased returns the first row of space.leased for a lease; nil: the lease has no entries.
-func (sp *space) firstLeased(id btree.LeaseID) (first []byte) {
-	sp.leased.From(leaseKey(id), func(row btree.Entry) bool {
-		if leaseIn(row.Key) == id {
-			first = row.Key
-		}
-		return false
-	})
-	return first
+func (sp *space) firstLeased(id btree.LeaseID) []byte {
+	it := sp.leased.Seek(leaseKey(id))
+	if !it.IsValid() || leaseIn(it.Key()) != id {
+		return nil
+	}
+	return it.Key()
 }
 
 // dropLeasesIn is detachEntry and dropUnusedLeases for all entries in a range. It takes one pass over each table.

@@ -89,11 +89,7 @@ func (w *writer) clients(ring *client, rules ruleSet) {
 		}
 		w.uint64(uint64(len(c.answers)))
 		for _, a := range c.answers {
-			counter := byte(0)
-			if a.counter {
-				counter = 1
-			}
-			w.b = append(w.b, byte(a.outcome), counter)
+			w.b = append(w.b, byte(a.outcome), flags(a.counter))
 			w.uint64(a.version)
 			w.uint64(a.count)
 		}

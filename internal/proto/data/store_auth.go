@@ -167,13 +167,13 @@ func (a *Auth) Append(b []byte) []byte {
 	b = appendInts(append(b, flags(a.Enabled)), int64(a.Revision), int64(len(a.Users)))
 	for i := range a.Users {
 		u := &a.Users[i]
-		b = append(appendStrings(b, u.Name, u.Hash), flags(u.NoPassword))
-		b = appendStrings(appendInts(b, int64(len(u.Roles))), u.Roles...)
+		b = append(appendBytes(b, u.Name, u.Hash), flags(u.NoPassword))
+		b = appendBytes(appendInts(b, int64(len(u.Roles))), u.Roles...)
 	}
 	b = appendInts(b, int64(len(a.Roles)))
 	for i := range a.Roles {
 		r := &a.Roles[i]
-		b = appendInts(appendStrings(b, r.Name), int64(len(r.Grants)))
+		b = appendInts(appendBytes(b, r.Name), int64(len(r.Grants)))
 		for j := range r.Grants {
 			b = r.Grants[j].append(b)
 		}
@@ -183,13 +183,6 @@ func (a *Auth) Append(b []byte) []byte {
 
 func (g *Grant) append(b []byte) []byte {
 	return append(appendBytes(b, g.Key, g.End), flags(g.Read, g.Write))
-}
-
-func appendStrings(b []byte, list ...string) []byte {
-	for _, s := range list {
-		b = append(appendInts(b, int64(len(s))), s...)
-	}
-	return b
 }
 
 // ReadAuth reads and checks the result of Append. The Auth shares no memory with b.

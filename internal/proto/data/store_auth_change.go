@@ -57,7 +57,7 @@ type AuthChange struct {
 }
 
 func (c *AuthChange) append(b []byte) []byte {
-	b = appendStrings(append(b, byte(c.Do)), c.User, c.Role, c.Hash)
+	b = appendBytes(append(b, byte(c.Do)), c.User, c.Role, c.Hash)
 	b = c.Grant.append(append(b, flags(c.NoPassword)))
 	if c.Do == AuthReplace {
 		b = c.All.Append(b)

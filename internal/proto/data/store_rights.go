@@ -178,15 +178,11 @@ func (st *Store) CheckLease(r Rights, id int64, writes bool) error {
 	}
 	inMap := binfmt.AppendName(leaseKey(btree.LeaseID(id)), update.StoreMap)
 	for next := leaseKey(btree.LeaseID(id)); ; {
-		var row []byte
-		st.keys.space.leased.From(next, func(e btree.Entry) bool {
-			row = e.Key
-			return false
-		})
-		if row == nil || leaseIn(row) != btree.LeaseID(id) {
+		it := st.keys.space.leased.Seek(next)
+		if !it.IsValid() || leaseIn(it.Key()) != btree.LeaseID(id) {
 			return nil
 		}
-		key, isInMap := bytes.CutPrefix(row, inMap)
+		key, isInMap := bytes.CutPrefix(it.Key(), inMap)
 		end, ok := r.reach(key, writes)
 		if !isInMap || !ok {
 			return ErrDenied

@@ -137,7 +137,7 @@ func appendInts(b []byte, list ...int64) []byte {
 	return b
 }
 
-func appendBytes(b []byte, list ...[]byte) []byte {
+func appendBytes[T string | []byte](b []byte, list ...T) []byte {
 	for _, s := range list {
 		b = append(binary.AppendUvarint(b, uint64(len(s))), s...)
 	}

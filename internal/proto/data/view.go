@@ -6,13 +6,11 @@ import "evensong/internal/proto/btree"
 
 // View returns a state with one space, and without clients. Later updates do not change it: s copies the entries that
 // they change. So a view of much data takes little time and memory.
-func (s *State) View(name string) *State { return s.view(name, "") }
+func (s *State) View(name string) *State { return s.ViewOf(name, "") }
 
-// ViewOf is View for one map or log. Its cost does not depend on the other objects of the space.
-func (s *State) ViewOf(space, object string) *State { return s.view(space, object) }
-
-// view returns the view of a space, or of its object with the name only.
-func (s *State) view(name, only string) *State {
+// ViewOf is View for the map or log with the name only, unless that is empty. Its cost does not depend on the other
+// objects of the space.
+func (s *State) ViewOf(name, only string) *State {
 	s.snapshots++
 	v := New(s.epoch)
 	v.at, v.clock = s.at, s.clock

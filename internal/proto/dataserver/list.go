@@ -43,11 +43,7 @@ func (g *Gateway) firstPage(now time.Duration, r *jsonRequest) datajson.Answer {
 	}
 	l := &listSnapshot{name: name, space: r.Space, object: r.Map}
 	l.until, l.end = now+exportTime, now+exportLimit(g.state.Size(r.Space))
-	if r.Map == "" {
-		l.view = g.state.View(r.Space)
-	} else {
-		l.view = g.state.ViewOf(r.Space, r.Map)
-	}
+	l.view = g.state.ViewOf(r.Space, r.Map)
 	g.listsBegun++
 	g.lists = append(g.lists, l)
 	return a

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"evensong/internal/proto/datajson"
 	"evensong/internal/proto/evs"
 	"evensong/internal/proto/frame"
 	"evensong/internal/proto/update"
@@ -231,7 +232,7 @@ func (g *Gateway) sweepReads(now time.Duration, fx *Effects) {
 			return true
 		}
 	}
-	q.filterLanes(endWith(failure{busy: true, text: fmt.Sprintf("the read has waited for %v behind other large reads; "+
+	q.filterLanes(endWith(failure{datajson.Busy, fmt.Sprintf("the read has waited for %v behind other large reads; "+
 		"send fewer at a time, or use another daemon", patience)}))
 	for _, list := range []*queue[read]{&q.indexed, &q.indexing, &q.waiting} {
 		list.deleteFunc(endWith(g.timedOut()))

@@ -55,8 +55,7 @@ func (m *Machine) HandleAccept(now time.Duration, local bool, remote netip.AddrP
 	// once. Without a limit, a client that connects and disconnects in a loop would fill the memory while there is no
 	// ring (GRP-17).
 	if len(m.conns) > m.cfg.MaxSessions || len(m.departed) >= m.cfg.MaxSessions {
-		c.session.Close(now, session.ReasonQuota, &m.sfx)
-		m.perform(now, c, fx)
+		m.dismiss(now, c, session.ReasonQuota, fx)
 	}
 	m.arm(c, c.session.Deadline())
 	m.finish(now, fx)
@@ -77,8 +76,7 @@ func (m *Machine) MakeRoom(now time.Duration, fx *Effects) uint64 {
 	}
 	m.begin()
 	c := m.greeting[0]
-	c.session.Close(now, session.ReasonSilent, &m.sfx)
-	m.perform(now, c, fx)
+	m.dismiss(now, c, session.ReasonSilent, fx)
 	m.finish(now, fx)
 	return c.id
 }
@@ -252,6 +250,12 @@ func (m *Machine) HandleWritten(now time.Duration, id uint64, n int, fx *Effects
 	if c.closing && c.queue.Bytes() == 0 {
 		m.forget(c)
 	}
+}
+
+// dismiss closes a session. It must not be called from within perform.
+func (m *Machine) dismiss(now time.Duration, c *conn, why session.Reason, fx *Effects) {
+	c.session.Close(now, why, &m.sfx)
+	m.perform(now, c, fx)
 }
 
 // perform carries out a session's effects.
@@ -551,8 +555,7 @@ func (m *Machine) push(now time.Duration, c *conn, e session.Extent, fx *Effects
 // endSlow ends the sessions that exceeded their limits.
 func (m *Machine) endSlow(now time.Duration, fx *Effects) {
 	for _, s := range m.slow {
-		s.conn.session.Close(now, s.why, &m.sfx)
-		m.perform(now, s.conn, fx)
+		m.dismiss(now, s.conn, s.why, fx)
 	}
 	m.slow = m.slow[:0]
 	m.relieve(now, fx)

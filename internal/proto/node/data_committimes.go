@@ -3,6 +3,7 @@
 package node
 
 import (
+	"slices"
 	"time"
 
 	"evensong/internal/proto/update"
@@ -91,10 +92,7 @@ func (t *commitTimer) abandon() { t.end = t.logged }
 
 // Add counts updates that took the same time.
 func (h *CommitTimes) Add(took time.Duration, updates uint32) {
-	i := 0
-	for i < len(CommitBounds) && took > CommitBounds[i] {
-		i++
-	}
+	i, _ := slices.BinarySearch(CommitBounds[:], took)
 	h.Buckets[i] += uint64(updates)
 	h.Seconds += float64(took) * float64(updates) * 1e-9
 }

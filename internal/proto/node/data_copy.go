@@ -98,13 +98,6 @@ func (m *Machine) DataVoters() (voters []DataVoter) {
 
 // isOutdated reports whether a member does not know the rules of the data.
 func (m *Machine) isOutdated(name string) bool {
-	if m.conf == nil {
-		return false
-	}
-	for _, p := range m.conf.Members {
-		if p.Name == name {
-			return replica.RulesOf(m.order.Membership().LevelOf(p)) < min(m.DataRules(), data.Rules)
-		}
-	}
-	return false
+	p, ok := m.Member(name)
+	return ok && replica.RulesOf(m.order.Membership().LevelOf(p)) < min(m.DataRules(), data.Rules)
 }

@@ -46,8 +46,7 @@ func (m *Machine) HandleProcess(id uint64, refusal string) {
 func (m *Machine) HandleExit(now time.Duration, client update.Registration, fx *Effects) {
 	m.begin()
 	if m.data.fault == dataserver.NoFault {
-		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputExit, Client: client})
-		m.data.changed = true
+		m.enqueue(dataserver.Input{Kind: dataserver.InputExit, Client: client})
 	}
 	m.finish(now, fx)
 }

@@ -116,8 +116,7 @@ func (m *Machine) HandleMemoryPressure(now time.Duration, fx *Effects) {
 func (m *Machine) HandleMemoryShortage(now time.Duration, fx *Effects) {
 	m.begin()
 	if m.data.fault == dataserver.NoFault {
-		m.data.queue = append(m.data.queue, dataserver.Input{Kind: dataserver.InputMemoryShortage})
-		m.data.changed = true
+		m.enqueue(dataserver.Input{Kind: dataserver.InputMemoryShortage})
 	}
 	m.finish(now, fx)
 }

@@ -37,7 +37,6 @@ func (m *Machine) handleOrderEffects(now time.Duration, fx *Effects) {
 			m.noteMemberHosts(now, e.Conf)
 			m.shown = nil // a daemon that has started anew uses their numbers again
 			m.groups.HandleRegular(e.Conf, detailOf(m.order.Membership().Causes()), &m.gfx)
-			m.stats.Exchanges++
 			m.configureReplica(now, e.Conf)
 		}
 	}

@@ -166,8 +166,7 @@ func (m *Machine) endRemovedUsers(now time.Duration, fx *Effects) {
 		}
 		hash, hasFile := m.sessions.FileHash(c.session.Proved())
 		if hasFile && hash == "" {
-			c.session.Close(now, session.ReasonUserRemoved, &m.sfx)
-			m.perform(now, c, fx)
+			m.dismiss(now, c, session.ReasonUserRemoved, fx)
 		}
 	}
 }

@@ -275,21 +275,18 @@ func nativeView(d *groups.Delivery) *frame.NativeViewInfo {
 // originalNames converts the destinations of a message for clients of the Spread protocol. A name that is too long is
 // replaced by one that no client or group can have (docs/decisions/0006-long-names.md).
 func originalNames(names [][]byte) [][]byte {
-	for i := range names {
-		if len(names[i]) <= frame.MaxGroupName {
-			continue
-		}
-		out := append([][]byte(nil), names...)
-		for k := i; k < len(out); k++ {
-			if len(out[k]) > frame.MaxGroupName {
-				h := fnv.New64a()
-				h.Write(out[k])
-				out[k] = fmt.Appendf(nil, "#long-%016x#", h.Sum64())
-			}
-		}
-		return out
+	if !slices.ContainsFunc(names, func(name []byte) bool { return len(name) > frame.MaxGroupName }) {
+		return names
 	}
-	return names
+	out := slices.Clone(names)
+	for i, name := range names {
+		if len(name) > frame.MaxGroupName {
+			h := fnv.New64a()
+			h.Write(name)
+			out[i] = fmt.Appendf(nil, "#long-%016x#", h.Sum64())
+		}
+	}
+	return out
 }
 
 // farewell tells the clients whose protocol has a message for it that the daemon stops.

@@ -54,7 +54,6 @@ type Stats struct {
 	Deliveries  uint64 // frames for clients, one for each recipient
 	Encoded     uint64 // frames encoded
 	Shared      uint64 // those of them whose data was not copied
-	Exchanges   uint64
 	InputStalls uint64
 	Pressure    PressureStats
 	Refused     [access.NumPoints]uint64 // requests that the access rules refused, by access.Point
@@ -260,9 +259,7 @@ func (m *Machine) Deadline() time.Duration {
 		m.outsideDeadline(), m.data.deadline, m.replicaDeadline(), m.data.shrink.due, m.diskDeadline(),
 		m.unfinished.roundAt,
 	} {
-		if at != 0 && (d == 0 || at < d) {
-			d = at
-		}
+		d = evs.Sooner(d, at)
 	}
 	return d
 }

@@ -62,8 +62,7 @@ func (m *Machine) watchOutside(now time.Duration, fx *Effects) {
 		slices.Sort(ids)
 		for _, id := range ids {
 			c := m.conns[id]
-			c.session.Close(now, why, &m.sfx)
-			m.perform(now, c, fx)
+			m.dismiss(now, c, why, fx)
 		}
 	case why == session.Running && m.unserved != session.Running:
 		text := "the daemon can write to its state directory again, and accepts clients again"

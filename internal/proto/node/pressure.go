@@ -138,8 +138,7 @@ func (m *Machine) advanceOver(now, due time.Duration, c *conn, fx *Effects) {
 		}
 		return
 	}
-	c.session.Close(now, why, &m.sfx)
-	m.perform(now, c, fx)
+	m.dismiss(now, c, why, fx)
 }
 
 // roomNow returns how many bytes of frames the node accepts from c at this moment, with regard to c's pace.
@@ -223,8 +222,7 @@ func (m *Machine) relieve(now time.Duration, fx *Effects) {
 			m.forget(worst)
 			continue
 		}
-		worst.session.Close(now, session.ReasonCrowded, &m.sfx)
-		m.perform(now, worst, fx)
+		m.dismiss(now, worst, session.ReasonCrowded, fx)
 	}
 }
 

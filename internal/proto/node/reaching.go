@@ -11,9 +11,6 @@ import (
 // The first join or message of a session holds that session's lane, so its requests keep their order, and wait as they
 // do during a change of the membership. Sessions that only use replicated data do not wait.
 
-// IsReaching reports whether joins and messages wait for the peers of this starting daemon.
-func (m *Machine) IsReaching() bool { return m.holdsGroups }
-
 // holdGroups lets the requests of c wait, if this daemon is reaching a peer.
 func (m *Machine) holdGroups(c *conn) {
 	if m.holdsGroups && (c.joins || !m.isLeaving) {

@@ -3,6 +3,8 @@
 package node
 
 import (
+	"cmp"
+	"maps"
 	"net/netip"
 	"slices"
 	"time"
@@ -97,10 +99,7 @@ func (m *Machine) Status(now time.Duration) Status {
 	s.IsReaching = m.holdsGroups
 	s.Excludable = m.order.Detector().Excludable(now)
 	s.FixedTimers = m.cfg.Membership.FixedTimers
-	s.Stats.Closed = make(map[session.Reason]uint64, len(m.stats.Closed))
-	for why, n := range m.stats.Closed {
-		s.Stats.Closed[why] = n
-	}
+	s.Stats.Closed = maps.Clone(m.stats.Closed)
 	if r := m.order.Ring(); r != nil {
 		s.Ring = r.Status()
 	}
@@ -225,10 +224,7 @@ func (m *Machine) SlowSessions(limit int) []SessionStatus {
 			continue
 		}
 		i, _ := slices.BinarySearchFunc(slowest, c, func(a, b *conn) int {
-			if d := b.queue.Bytes() - a.queue.Bytes(); d != 0 {
-				return d
-			}
-			return int(int64(a.id) - int64(b.id))
+			return cmp.Or(b.queue.Bytes()-a.queue.Bytes(), cmp.Compare(a.id, b.id))
 		})
 		if i < limit {
 			slowest = slices.Insert(slowest, i, c)
@@ -249,8 +245,7 @@ func (m *Machine) CloseSession(now time.Duration, id uint64, fx *Effects) bool {
 	if c == nil || c.closing {
 		return false
 	}
-	c.session.Close(now, session.ReasonEvicted, &m.sfx)
-	m.perform(now, c, fx)
+	m.dismiss(now, c, session.ReasonEvicted, fx)
 	m.finish(now, fx)
 	return true
 }

@@ -3,9 +3,7 @@
 package node
 
 import (
-	"maps"
 	"net/netip"
-	"slices"
 	"time"
 
 	"evensong/internal/proto/session"
@@ -39,15 +37,7 @@ type SessionStatus struct {
 }
 
 // Sessions returns all client connections that are not closing, by number. It visits each of them.
-func (m *Machine) Sessions() []SessionStatus {
-	out := make([]SessionStatus, 0, len(m.conns))
-	for _, id := range slices.Sorted(maps.Keys(m.conns)) {
-		if c := m.conns[id]; !c.closing {
-			out = append(out, m.sessionStatus(c))
-		}
-	}
-	return out
-}
+func (m *Machine) Sessions() []SessionStatus { return m.SessionPage(0, len(m.conns)) }
 
 func (m *Machine) sessionStatus(c *conn) SessionStatus {
 	s := SessionStatus{

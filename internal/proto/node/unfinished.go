@@ -147,8 +147,7 @@ func (m *Machine) advanceUnfinished(now time.Duration, fx *Effects) {
 	})
 	for _, c := range idle {
 		if m.isUnfinishedFull() {
-			c.session.Close(now, session.ReasonUnfinished, &m.sfx)
-			m.perform(now, c, fx)
+			m.dismiss(now, c, session.ReasonUnfinished, fx)
 		}
 	}
 	m.planRound(now)

@@ -303,7 +303,7 @@ func (u *Parsed) Parse(b []byte) error {
 		u.Number = r.Uint64()
 	case VerbAttach:
 		u.Client, u.ID = Registration(r.Uint64()), r.Uint64()
-	case VerbKeepalive, VerbLost, VerbTick:
+	case VerbKeepalive, VerbLost, VerbTick, VerbReadBound:
 		u.ID, u.Version = r.Uint64(), r.Uint64()
 	case VerbTimedTick:
 		u.ID = r.Uint64()
@@ -314,9 +314,6 @@ func (u *Parsed) Parse(b []byte) error {
 		u.Client = Registration(r.Uint64())
 		u.ID = r.Uint64()
 		u.Lease = ShortLeaseOf(r.Uint64())
-		u.Version = r.Uint64()
-	case VerbReadBound:
-		u.ID = r.Uint64()
 		u.Version = r.Uint64()
 	case VerbLostShort:
 		u.ID = r.Uint64()
