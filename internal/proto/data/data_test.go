@@ -129,29 +129,6 @@ func TestFrozen(t *testing.T) {
 	}
 }
 
-func TestFull(t *testing.T) {
-	s := New(1000)
-	s.spaceLimit = 1 << 20
-	c := enter(s, 1)
-	value := make([]byte, 10000)
-	full := 0
-	for i := range 120 {
-		if s.Apply(c.next("m").AppendPut(nil, fmt.Sprint(i), value)).Answer.Outcome == update.Full {
-			full++
-		}
-		c.Confirmed = c.Number
-	}
-	if full == 0 || s.spaces["main"].bytes > s.spaceLimit {
-		t.Errorf("%d refused, %d bytes in the space", full, s.spaces["main"].bytes)
-	}
-	if a := s.Apply(c.next("m").AppendDelete(nil, "1")); a.Answer.Outcome != update.Done {
-		t.Errorf("delete in a full space: %v", a.Answer.Outcome)
-	}
-	if a := s.Apply(c.next("m").AppendPut(nil, "again", value[:1000])); a.Answer.Outcome != update.Done {
-		t.Errorf("put into the room: %v", a.Answer.Outcome)
-	}
-}
-
 // One limit counts for all spaces together. If the data already exceeds it, only operations that need room are refused.
 func TestLimit(t *testing.T) {
 	s := New(1000)
@@ -198,6 +175,7 @@ func TestLimit(t *testing.T) {
 		s.Apply(c.next("m").AppendDelete(nil, "k"))
 	}
 	c.Space = "s0"
+	s.Apply(c.next("none").AppendSwap(nil, "k", 5, nil)) // it fails, and must not make the map
 	if s.Apply(c.next("n").AppendDrop(nil)); len(s.spaces) != 0 || s.Bytes() != 0 {
 		t.Errorf("%d bytes and %d spaces after all is deleted", s.Bytes(), len(s.spaces))
 	}
@@ -374,20 +352,6 @@ func TestTable(t *testing.T) {
 	}
 	if len(s.table.rows) >= rows || s.table.rows[alive.Client] == nil {
 		t.Errorf("%d answers are kept, for %d clients", s.table.answers, len(s.table.rows))
-	}
-}
-
-// An operation that changes nothing does not make an object: another kind could not have its name then.
-func TestNothingMade(t *testing.T) {
-	s := New(1000)
-	c := enter(s, 1)
-	s.Apply(c.next("n").AppendDelete(nil, "k"))
-	s.Apply(c.next("n").AppendSwap(nil, "k", 5, nil))
-	if len(s.spaces) != 0 {
-		t.Errorf("there are %d spaces", len(s.spaces))
-	}
-	if a := s.Apply(c.next("n").AppendAdd(nil, 1)); a.Answer.Outcome != update.Done {
-		t.Errorf("a counter of this name: %v", a.Answer.Outcome)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // stageMany adds the batches of an import with n entries, and returns its commit. Their times are in no order. times
-// is "none", "own" for a time to live of each entry, or "granted" for a lease of the store.
+// is "own" for a time to live of each entry, or "granted" for a lease of the store.
 func (c *session) stageMany(n int, times string) ExactStep {
 	begin := ExactStep{Do: ExactBegin, ID: 1, Size: 400 * int64(n), Revision: 100}
 	c.exact(begin)
@@ -120,31 +120,5 @@ func TestExactLeasesAsReleased(t *testing.T) {
 	got := fmt.Sprintf("%.8x", digest.Sum(nil))
 	if got != want {
 		t.Errorf("DATA-22: the states have the digest %s, want %s", got, want)
-	}
-}
-
-// BenchmarkExactCommit measures the commit of an import into an empty space, and over as many old entries.
-func BenchmarkExactCommit(b *testing.B) {
-	for _, n := range []int{100_000, 1_000_000} {
-		for _, times := range []string{"none", "own", "granted"} {
-			b.Run(fmt.Sprint(n, "/", times), func(b *testing.B) {
-				var took [2]time.Duration
-				for b.Loop() {
-					c := enterStore(begun(1000, Rules), 1)
-					c.s.Apply(update.AppendLimit(nil, 1<<40))
-					for i := range took {
-						commit := c.stageMany(n, times)
-						start := time.Now()
-						outcome := c.exact(commit).Answer.Outcome
-						took[i] += time.Since(start)
-						if outcome != update.Done || c.s.Len(update.StoreSpace, update.StoreMap) != n {
-							b.Fatal(outcome)
-						}
-					}
-				}
-				b.ReportMetric(took[0].Seconds()*1000/float64(b.N), "ms/empty")
-				b.ReportMetric(took[1].Seconds()*1000/float64(b.N), "ms/replacing")
-			})
-		}
 	}
 }

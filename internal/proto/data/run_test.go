@@ -79,13 +79,9 @@ func (w *twins) fail(format string, args ...any) {
 }
 
 func (w *twins) compareSnapshots() {
-	if !isSameSnapshot(w.plain, w.short) || w.plain.Locks() != w.short.Locks() {
+	if !bytes.Equal(snapshotOf(w.plain), snapshotOf(w.short)) || w.plain.Locks() != w.short.Locks() {
 		w.fail("the snapshots differ")
 	}
-}
-
-func isSameSnapshot(a, b *State) bool {
-	return bytes.Equal(slices.Concat(a.Snapshot()...), slices.Concat(b.Snapshot()...))
 }
 
 // next returns the next operation of the client with an id. It registers the client if necessary.

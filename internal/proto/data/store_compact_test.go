@@ -28,7 +28,7 @@ func TestCompactionOfFullStore(t *testing.T) {
 		for i := 0; c.storeOps(putOp(fmt.Sprint(i), size)).Result.Err == nil; {
 			i++
 		}
-		c.storeOps(Op{Kind: OpDelete, Keys: allKeys})
+		c.storeOps(Op{Kind: OpDelete, Keys: AllKeys})
 		compact := &StoreUpdate{Do: StoreCompact, Revision: st.Revision()}
 		a := c.storeUpdate(compact)
 		if a.Result.Err != nil || (a.Answer.Outcome == update.Done) != (rules == 3) { // the outcome is part of the state

@@ -79,16 +79,6 @@ func TestDeleteSharesValues(t *testing.T) {
 	}
 }
 
-func BenchmarkDeleteRange(b *testing.B) {
-	for b.Loop() {
-		b.StopTimer()
-		c := storeOf(512 << 20)
-		c.fill(b, "events", 100_000, 4200)
-		b.StartTimer()
-		c.storeOps(Op{Kind: OpDelete, Keys: prefixKeys("events")})
-	}
-}
-
 // With rules 4, small updates free the history of a large delete in bounded steps.
 func TestTrimIsBounded(t *testing.T) {
 	const keys = 20_000
@@ -154,7 +144,7 @@ func TestProgress(t *testing.T) {
 	}
 	c.s = s
 	reports = 0
-	c.storeOps(Op{Kind: OpDelete, Keys: allKeys})
+	c.storeOps(Op{Kind: OpDelete, Keys: AllKeys})
 	if reports < parts {
 		t.Errorf("%d reports during the delete", reports)
 	}

@@ -55,7 +55,7 @@ func (m *plainStore) put(key string, value []byte, lease int64) {
 }
 
 func (m *plainStore) deleteIf(gone func(KeyValue) bool) (were []KeyValue) {
-	for _, kv := range m.keys.in(allKeys) {
+	for _, kv := range m.keys.in(AllKeys) {
 		if gone(kv) {
 			delete(m.keys, string(kv.Key))
 			delete(m.ephemeral, string(kv.Key))
@@ -78,7 +78,7 @@ func (m *plainStore) end() {
 }
 
 func (m *plainStore) leased(id int64) (keys [][]byte) {
-	for _, kv := range m.keys.in(allKeys) {
+	for _, kv := range m.keys.in(AllKeys) {
 		if kv.Lease == id {
 			keys = append(keys, kv.Key)
 		}
@@ -300,8 +300,8 @@ func TestListingsOfView(t *testing.T) {
 		{Limit: fewKeys + 1}, {KeysOnly: true, MinMod: 20}, {Descending: true},
 		{SortBy: FieldMod, Limit: fewKeys + 1, MaxCreate: 15}, {SortBy: FieldValue, KeysOnly: true},
 	} {
-		got := c.s.StoreView().Answer(&Txn{Then: []Op{{Kind: OpRange, Keys: allKeys, Query: q}}}, nil).Results[0]
-		want := model.query(allKeys, &q)
+		got := c.s.StoreView().Answer(&Txn{Then: []Op{{Kind: OpRange, Keys: AllKeys, Query: q}}}, nil).Results[0]
+		want := model.query(AllKeys, &q)
 		want.Revision = 31
 		if got, want := showResult(&got), showResult(&want); got != want {
 			t.Errorf("%+v:\n got %s\nwant %s", q, got, want)

@@ -387,7 +387,7 @@ func (w *storeTest) check() {
 	}
 	sameValue := func(kv KeyValue, value string) bool { return string(kv.Value) == value }
 	w.same("the copy has the keys", maps.EqualFunc(m.keys, w.copy, sameValue), true)
-	for _, t := range []*Txn{{Then: []Op{{Kind: OpRange, Keys: allKeys}}}, w.txn(2, false)} {
+	for _, t := range []*Txn{{Then: []Op{{Kind: OpRange, Keys: AllKeys}}}, w.txn(2, false)} {
 		w.answer(t, nil, m.transact(t))
 	}
 	w.watch()

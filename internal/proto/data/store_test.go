@@ -14,8 +14,6 @@ import (
 	"evensong/internal/proto/update"
 )
 
-var allKeys = Keys{Key: []byte{0}, End: []byte{0}}
-
 func enterStore(s *State, id uint64) *session {
 	c := enter(s, id)
 	c.Space = update.StoreSpace
@@ -47,7 +45,7 @@ func putOp(key string, size int) Op {
 func storeUpdates() []*StoreUpdate {
 	leased, kept := putOp("a\x00b", 3), putOp("k", 0)
 	leased.Lease, kept.KeepValue, kept.KeepLease = -7, true, true
-	inner := &Txn{If: []Compare{{Keys: allKeys, Field: FieldValue, Less: true}}, Else: []Op{leased}}
+	inner := &Txn{If: []Compare{{Keys: AllKeys, Field: FieldValue, Less: true}}, Else: []Op{leased}}
 	return []*StoreUpdate{
 		{Do: StoreGrant, Lease: -7, TTL: time.Second},
 		{Do: StoreTxn, Txn: Txn{Then: []Op{leased, putOp("k", 1)}}},
@@ -57,7 +55,7 @@ func storeUpdates() []*StoreUpdate {
 		}},
 		{Do: StoreRenew, Leases: []int64{-7, 1}},
 		{Do: StoreCompact, Revision: 2},
-		{Do: StoreTxn, Txn: Txn{Then: []Op{{Kind: OpDelete, Keys: allKeys}}}},
+		{Do: StoreTxn, Txn: Txn{Then: []Op{{Kind: OpDelete, Keys: AllKeys}}}},
 		{Do: StoreRevoke, Lease: -7},
 		{Do: StoreImport, Import: &Import{Replace: true, Keys: []StoredKey{{KeyValue{Key: []byte("k")}, time.Second}}}},
 		{Do: StoreImport, Import: &Import{
@@ -83,8 +81,8 @@ func readStore(s *State) string {
 		return ""
 	}
 	from, work := max(st.Compacted(), 1), ShortWork
-	events, _ := st.Events(&Watch{Keys: allKeys, Previous: true}, Moment{Revision: from}, st.Revision(), &work)
-	t := &Txn{Then: []Op{{Kind: OpRange, Keys: allKeys}, {Kind: OpRange, Keys: allKeys, Query: Query{Revision: from}}}}
+	events, _ := st.Events(&Watch{Keys: AllKeys, Previous: true}, Moment{Revision: from}, st.Revision(), &work)
+	t := &Txn{Then: []Op{{Kind: OpRange, Keys: AllKeys}, {Kind: OpRange, Keys: AllKeys, Query: Query{Revision: from}}}}
 	return fmt.Sprint(showEvents(events), showResult(s.StoreView().Answer(t, nil)), s.Leases(), st.Ports())
 }
 
@@ -148,13 +146,13 @@ func TestHistoryIsBounded(t *testing.T) {
 		keys++
 	}
 	c.s.Apply(update.AppendLimit(nil, limit/2))
-	if a := c.storeOps(Op{Kind: OpDelete, Keys: allKeys}); a.Result.Err != nil || keys < limit/size-2 {
+	if a := c.storeOps(Op{Kind: OpDelete, Keys: AllKeys}); a.Result.Err != nil || keys < limit/size-2 {
 		t.Fatalf("the delete of %d keys in full data: %v", keys, a.Result.Err)
 	}
 	c.storeOps()
 	c.storeOps()
 	work := 100 * ShortWork
-	events, _ := st.Events(&Watch{Keys: allKeys}, Moment{Revision: st.Compacted()}, st.Revision(), &work)
+	events, _ := st.Events(&Watch{Keys: AllKeys}, Moment{Revision: st.Compacted()}, st.Revision(), &work)
 	if len(events) != keys || st.Compacted() != st.Revision() {
 		t.Errorf("the newest revision has %d of %d events, and %d is compacted", len(events), keys, st.Compacted())
 	}
@@ -188,7 +186,7 @@ func TestSortOfManyKeys(t *testing.T) {
 		c.storeOps(putOp(fmt.Sprint(i*7%500), 0))
 	}
 	q := Query{SortBy: FieldMod, Descending: true, Limit: 2}
-	got := showResult(&c.s.Store().Answer(&Txn{Then: []Op{{Kind: OpRange, Keys: allKeys, Query: q}}}, nil).Results[0])
+	got := showResult(&c.s.Store().Answer(&Txn{Then: []Op{{Kind: OpRange, Keys: AllKeys, Query: q}}}, nil).Results[0])
 	if want := `(at 501 false count 500 more true, "493"=*0 c501 m501 v1 l0, "486"=*0 c500 m500 v1 l0)`; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}

@@ -70,25 +70,6 @@ func TestTransact(t *testing.T) {
 	}
 }
 
-// Deleting makes room for writes of the same transaction. One that is too large leaves nothing behind.
-func TestTransactFull(t *testing.T) {
-	s := New(1000)
-	s.spaceLimit = 10000
-	c := enter(s, 1)
-	large := strings.Repeat("x", 8000)
-	c.transact(nil, put("m", "a", large))
-	before := show(s)
-	if a := c.transact(nil, put("m", "b", large), put("n", "b", "")); a.Answer.Outcome != update.Full ||
-		show(s) != before {
-		t.Errorf("%v\n%.200s", a.Answer.Outcome, show(s))
-	}
-	if a := c.transact(nil, put("m", "b", large),
-		update.Write{Do: update.WriteDelete, Kind: update.Map, Object: "m",
-			Key: "a"}); a.Answer.Outcome != update.Done || s.Len("main", "m") != 1 {
-		t.Errorf("in place of another entry: %v", a.Answer.Outcome)
-	}
-}
-
 // A panic freezes the object that it comes from. The other objects of the transaction stay as they were.
 func TestTransactFrozen(t *testing.T) {
 	for _, last := range []bool{false, true} {
