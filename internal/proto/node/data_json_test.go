@@ -216,20 +216,27 @@ func TestNoSessionHasTheNameOfTheData(t *testing.T) {
 func TestDataUnderRules(t *testing.T) {
 	c := dataCluster(t, "a")
 	x := c.dialData(0, "x")
-	c.setAccess(0, &access.Rules{List: []access.Rule{{Allow: true, Points: access.SpacePoints, Space: []access.Pattern{"main"}}}}, session.Null())
+	c.setAccess(0, &access.Rules{List: []access.Rule{
+		{Allow: true, Points: access.SpacePoints, Space: []access.Pattern{"main"}},
+		{Allow: true, Points: access.PointsOf(access.Read), Space: []access.Pattern{"shown"}},
+	}}, session.Null())
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, update.AppendRegister(nil, 77)))
 	c.Pass(50 * time.Millisecond)
 	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
-	o.Number, o.Space = 2, "other"
+	o.Number, o.Space = 2, "shown"
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", []byte("v"))))
+	open := frame.NativeOpenInfo{Copy: 7, Kind: uint8(update.Map), Space: []byte("shown"), Object: []byte("m")}
+	c.send(x.testConn, frame.AppendNativeOpen(nil, &open))
+	open.Copy, open.Space = 5, []byte("other")
+	c.send(x.testConn, frame.AppendNativeOpen(nil, &open))
 	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendCancel(nil)))
-	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 5, Kind: uint8(update.Map), Space: []byte("other"), Object: []byte("m")}))
 	c.Pass(50 * time.Millisecond)
 	got := slices.DeleteFunc(c.dataEvents(x), func(s string) bool { return strings.HasPrefix(s, "data ") })
 	slices.Sort(got)
 	want := []string{"answer 0 at 4: done 77 ", "answer 1 at 5: done 5 ", "answer 2 at 6: canceled 0 ",
-		"reject 2 UPDATE -9: the access rules do not permit this: no rule allows change space=other",
+		"copy 7 flags 3 at 5:",
+		"reject 2 UPDATE -9: the access rules do not permit this: no rule allows change space=shown",
 		"reject 5 OPEN -9: the access rules do not permit this: no rule allows read space=other"}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %q\nwant %q", got, want)

@@ -196,27 +196,6 @@ func TestDataVotersDiffer(t *testing.T) {
 	}
 }
 
-// A client may use a space only as the access rules say. The refusal has the number of its operation.
-func TestDataRights(t *testing.T) {
-	c := dataCluster(t, "a")
-	c.setAccess(0, &access.Rules{List: []access.Rule{
-		{Allow: true, Points: access.PointsOf(access.Read), Space: []access.Pattern{"main"}, Where: "rules:1", Text: "allow read space=main"},
-		// Without this rule, the client could not register.
-		{Allow: true, Points: access.PointsOf(access.Change), Space: []access.Pattern{"mine"}},
-	}}, session.Null())
-	x := c.dialRegistered("x")
-	o := update.Operation{Client: c.registration(77), Number: 1, Space: "main", Object: "m"}
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendPut(nil, "k", nil)))
-	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 7, Kind: uint8(update.Map), Space: []byte("main"), Object: []byte("m")}))
-	c.send(x.testConn, frame.AppendNativeOpen(nil, &frame.NativeOpenInfo{Copy: 8, Kind: uint8(update.Map), Space: []byte("other"), Object: []byte("m")}))
-	c.send(x.testConn, frame.AppendNativeUpdate(nil, 1, o.AppendCancel(nil)))
-	c.Pass(50 * time.Millisecond)
-	got := c.dataEvents(x)
-	if len(got) != 4 || !strings.HasPrefix(got[0], "reject 1 UPDATE -9") || got[1] != "copy 7 flags 3 at 4:" || !strings.HasPrefix(got[2], "reject 8 OPEN -9") || got[3] != "answer 1 at 5: canceled 0 " {
-		t.Errorf("%q", got)
-	}
-}
-
 // While disks are full, updates do not commit. The log stays bounded, and clients send the dropped updates again.
 func TestDataOnFullDisks(t *testing.T) {
 	testlong.Test(t, "large data")
