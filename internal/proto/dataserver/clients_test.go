@@ -588,25 +588,17 @@ func TestLeaseWaitsForLockCopy(t *testing.T) {
 			Key: fmt.Sprintf("%01000d", i)}
 		s.Apply(o.AppendTransact(nil, nil, []update.Write{wait}))
 	}
-	m := New(1 << 32)
-	var fx Effects
+	w := &oneDaemon{t: t, m: New(1 << 32)}
 	var types []frame.NativeType
-	var input func(Input)
-	input = func(in Input) {
-		in.Now = time.Second
-		m.HandleInput(&in, &fx)
+	w.observe = func(fx *Effects) {
 		for _, f := range fx.Frames {
 			for b := f.Bytes; len(b) > 0; {
 				h, _ := frame.ParseNativeHeader(b)
 				types, b = append(types, h.Type), b[frame.NativeHeaderSize+h.Length:]
 			}
 		}
-		updates := fx.Updates
-		fx.Reset()
-		if len(updates) > 0 {
-			input(Input{Kind: InputEntries, Entries: updates})
-		}
 	}
+	input := func(in Input) { w.input(time.Second, in) }
 	input(Input{Kind: InputStatus, Status: Status{Commits: true}, Epoch: 1000, Snapshot: s.Snapshot()})
 	input(Input{Kind: InputConnOpened, Conn: 1})
 	input(Input{Kind: InputOpen, Conn: 1, Open: &Open{Copy: 1, Kind: uint8(update.Map), Space: "locks", Object: "lock:l"}})

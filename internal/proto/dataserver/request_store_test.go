@@ -50,32 +50,28 @@ func TestRequestsAboutTheStore(t *testing.T) {
 	}
 	w.putKeys(t, nil, 0, "a", "a\xff", "b", "b"+strings.Repeat("x", update.MaxKey), "\xfe")
 	const keys = `"space":"etcd","map":"keys"`
-	for _, row := range [][2]string{
-		{`{"do":"get",` + keys + `,"key":"a"}`, `"bytes":"","revision":2}`},
-		{`{"do":"get",` + keys + `,"key_bytes":"Yf8="}`, `"bytes":"","revision":2}`},
-		{`{"do":"get",` + keys + `,"key_bytes":"/w=="}`, `does not exist","revision":2}`},
-		{`{"do":"list",` + keys + `}`, `"bytes":""}],"revision":2,"skipped":3}`},
-		{`{"do":"list",` + keys + `,"limit":1}`, `"bytes":""}],"more":true,"revision":2}`},
-		{`{"do":"list",` + keys + `,"after":"b"}`, `"entries":[],"revision":2,"skipped":2}`},
-		{`{"do":"list",` + keys + `,"prefix":"a","binary":true}`, `"bytes":"","key_bytes":"Yf8="}],"revision":2}`},
-		{`{"do":"list",` + keys + `,"after_bytes":"Yf8=","limit":1}`, `"entries":[{"key":"b",`},
-		{`{"do":"put",` + keys + `,"key":"c","value":1}`, `"revision":3}`},
-		{`{"do":"transact","space":"etcd","then":[{"do":"delete","map":"keys","key":"c"}]}`, `"revision":4}`},
-		{`{"do":"delete",` + keys + `,"prefix":"b"}`, `"deleted":2,"revision":5}`},
-		{`{"do":"get","space":"etcd","map":"other","key":"a"}`, `does not exist"}`},
-		{`{"do":"get","space":"etcd","counter":"a"}`, `as in keys/a"}`},
-		{`{"do":"spaces"}`, `"space":"etcd"`},
-		{`{"do":"delete",` + keys + `,"key_bytes":"Yf8="}`, `"invalid"`},
-		{`{"do":"get",` + keys + `,"key":"a","key_bytes":"Yf8="}`, `"invalid"`},
-		{`{"do":"get",` + keys + `,"key_bytes":""}`, `"invalid"`},
-		{`{"do":"get",` + keys + `,"key":"a","binary":true}`, `"invalid"`},
-		{`{"do":"list","space":"etcd","after_bytes":"Yf8="}`, `"invalid"`},
-		{`{"do":"get",` + keys + `,"key_bytes":"` + strings.Repeat("AAAA", 1<<15) + `"}`, `"invalid"`},
-	} {
-		if got := w.ask(row[0], nil, 1<<20); !strings.Contains(got, row[1]) {
-			t.Errorf("%.200s: %.300s, want %s", row[0], got, row[1])
-		}
-	}
+	w.wantAnswers(t,
+		`{"do":"get",`+keys+`,"key":"a"}`, `"bytes":"","revision":2}`,
+		`{"do":"get",`+keys+`,"key_bytes":"Yf8="}`, `"bytes":"","revision":2}`,
+		`{"do":"get",`+keys+`,"key_bytes":"/w=="}`, `does not exist","revision":2}`,
+		`{"do":"list",`+keys+`}`, `"bytes":""}],"revision":2,"skipped":3}`,
+		`{"do":"list",`+keys+`,"limit":1}`, `"bytes":""}],"more":true,"revision":2}`,
+		`{"do":"list",`+keys+`,"after":"b"}`, `"entries":[],"revision":2,"skipped":2}`,
+		`{"do":"list",`+keys+`,"prefix":"a","binary":true}`, `"bytes":"","key_bytes":"Yf8="}],"revision":2}`,
+		`{"do":"list",`+keys+`,"after_bytes":"Yf8=","limit":1}`, `"entries":[{"key":"b",`,
+		`{"do":"put",`+keys+`,"key":"c","value":1}`, `"revision":3}`,
+		`{"do":"transact","space":"etcd","then":[{"do":"delete","map":"keys","key":"c"}]}`, `"revision":4}`,
+		`{"do":"delete",`+keys+`,"prefix":"b"}`, `"deleted":2,"revision":5}`,
+		`{"do":"get","space":"etcd","map":"other","key":"a"}`, `does not exist"}`,
+		`{"do":"get","space":"etcd","counter":"a"}`, `as in keys/a"}`,
+		`{"do":"spaces"}`, `"space":"etcd"`,
+		`{"do":"delete",`+keys+`,"key_bytes":"Yf8="}`, `"invalid"`,
+		`{"do":"get",`+keys+`,"key":"a","key_bytes":"Yf8="}`, `"invalid"`,
+		`{"do":"get",`+keys+`,"key_bytes":""}`, `"invalid"`,
+		`{"do":"get",`+keys+`,"key":"a","binary":true}`, `"invalid"`,
+		`{"do":"list","space":"etcd","after_bytes":"Yf8="}`, `"invalid"`,
+		`{"do":"get",`+keys+`,"key_bytes":"`+strings.Repeat("AAAA", 1<<15)+`"}`, `"invalid"`,
+	)
 }
 
 // TestPagesOfBinaryKeys: each page has an entry or is the last one, and all pages count each skipped key once.
