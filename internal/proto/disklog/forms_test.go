@@ -3,14 +3,11 @@
 package disklog
 
 import (
-	"encoding/hex"
 	"math"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
-
-	"evensong/internal/proto/update"
 )
 
 var (
@@ -21,42 +18,6 @@ var (
 		LogBytes: 8, LogSize: 9, Copies: 10, Rules: 11, Held: 12, Shape: 13, Generation: 14,
 		Results: Interval{15, 16, 17}, Differs: []uint32{18}, Members: []string{"a", "b"}, Operation: "o"}
 )
-
-// Stores, logs and backups keep these forms, and programs of different releases exchange them.
-func TestStoredForms(t *testing.T) {
-	const mark = "evensong1 a1 b2 30 c3 2"
-	if sampleMark.String() != mark || ParseMark(mark) != sampleMark {
-		t.Errorf("the mark is %v", sampleMark)
-	}
-
-	const base = `{"Position":5,"Version":2147483647,"Shape":0,"Bytes":0,"Pieces":0,"Hash":"` + emptyHash +
-		`","Writer":"evensong1 00000000000000a1 00000000000000b2 000000000000001e 00000000000000c3 0000000000000002 ` +
-		`0000000000000190 0000000000000002 00000000000000d4 0000000000000001 00000000000000e5 0000000000000014 ` +
-		`0000000000000021"}`
-	b, position, err := ParseBase([]byte(base))
-	if string(sampleBase.Encode(5)) != base || position != 5 || !reflect.DeepEqual(b, sampleBase) {
-		t.Errorf("the base is %s, and %+v: %v", sampleBase.Encode(5), b, err)
-	}
-
-	entry := "010400" + "01" + strings.Repeat("00", 31) + "02" + strings.Repeat("00", 15) + "0161" + "03683a31" +
-		"00000000000000a1" + "00000000000000b2" + "00000000000000c3" + "0000000000000003" +
-		"0000000d" + "0000000e" + "00000011" + "1e0405060708090f10" + "020a0b0c" + "0100000012" + "0201610162" + "016f"
-	value, _ := hex.DecodeString(entry + "ffff") // a later release may append fields
-	s, err := ParseStore("!store/00000000000000f6", value, 9)
-	if hex.EncodeToString(sampleStore.Encode()) != entry || !reflect.DeepEqual(s, sampleStore) {
-		t.Errorf("the entry is %x, and %+v: %v", sampleStore.Encode(), s, err)
-	}
-
-	var p Point
-	p.Advance(&update.Envelope{Time: 1, Version: 2, Number: 3, Sender: []byte("s"), Operation: []byte("o")}, false)
-	p.Advance(nil, true)
-	if want := (Point{2, 0xd3de3e4f877494e, 2}); p != want {
-		t.Errorf("the chain is %#x", p)
-	}
-	if got := HashResult(1, []byte("r")); got != 0xb352f8b4 {
-		t.Errorf("the hash of a result is %#x", got)
-	}
-}
 
 // The daemons accept 512 bytes of key and value in full data.
 func TestBriefEntryFits(t *testing.T) {

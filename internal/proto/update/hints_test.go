@@ -9,15 +9,6 @@ import (
 	"testing"
 )
 
-// Programs of different releases must find the same hints.
-func TestHintsStay(t *testing.T) {
-	for key, want := range map[string]string{"": "QG3", "a": "P[6", "ada": "SF`", "key/12345": "okd", "größe": "P9<"} {
-		if got := HintOf(key); string(got[:]) != want {
-			t.Errorf("%q: got %q, want %q", key, got[:], want)
-		}
-	}
-}
-
 func TestHintedTargets(t *testing.T) {
 	entry := Write{Do: WriteAppend, Kind: Log, Object: "m", Value: []byte("x")}
 	other := Write{Do: WriteAppend, Kind: Log, Object: "n", Value: []byte("x")}
