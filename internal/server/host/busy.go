@@ -2,11 +2,7 @@
 
 package host
 
-import (
-	"time"
-
-	"evensong/internal/proto/node"
-)
+import "time"
 
 // busyGap is the shortest pause of the loop that can count as busy: two steps of a roll call with the default timers.
 const busyGap = 10 * time.Millisecond
@@ -47,16 +43,15 @@ func (w *workMeter) isBusy(now time.Duration, processCPU func() time.Duration) b
 	return !isFirst && gap >= busyGap && used-beforeGap >= gap/2
 }
 
-// noteWork tells a daemon's machine when its process is busy, so that roll calls spare it. Without roll calls, it
+// noteWork tells the machine when its process is busy, so that roll calls spare it. Without roll calls, it
 // skips the measurement to save system calls.
 func (c *core) noteWork() {
-	m, isNode := c.m.(*node.Machine)
-	if c.stopped || !isNode || !m.AllowsRollCall() {
+	if c.stopped || !c.node.AllowsRollCall() {
 		c.work = workMeter{wasOff: true} // after a reload, this time must not count as one long pause
 		return
 	}
 	if c.work.isBusy(c.now, c.cfg.ProcessCPU) {
-		m.HandleBusy(c.now, &c.fx)
+		c.node.HandleBusy(c.now, &c.fx)
 		c.perform()
 	}
 }

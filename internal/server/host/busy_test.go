@@ -57,7 +57,7 @@ func TestWorkIsMeasuredOnlyForRollCalls(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &core{cfg: &Config{}, m: m, now: now, work: workMeter{lastTurn: now, sampledAt: now - busyGap}}
+		c := &core{cfg: &Config{}, node: m, now: now, work: workMeter{lastTurn: now, sampledAt: now - busyGap}}
 		c.cfg.setDefaults()
 		c.noteWork()
 		if c.work.sampledAt != want {
@@ -68,13 +68,8 @@ func TestWorkIsMeasuredOnlyForRollCalls(t *testing.T) {
 
 // After a reload that enables roll calls, the meter does not know the recent work. The daemon counts as busy once.
 func TestDaemonIsBusyWhenRollCallsBegin(t *testing.T) {
-	cfg := node.Config{Me: evs.ProcID{Name: "a", Inc: 1}}
-	cfg.Membership.RollCall = membership.RollCallOff
-	m, err := node.New(cfg, rand.New(rand.NewPCG(1, 1)), 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c := &core{m: m, now: time.Second}
+	c := bareCore(t, nil)
+	c.now = time.Second
 	c.noteWork()
 	idle := func() time.Duration { return 0 }
 	if !c.work.isBusy(c.now+busyGap, idle) || c.work.isBusy(c.now+2*busyGap, idle) {

@@ -60,15 +60,16 @@ type shell interface {
 type core struct {
 	cfg      *Config
 	m        Machine
+	node     *node.Machine // m, without a test's wrapper
 	fx       Effects
 	shell    shell
 	stats    *Stats
 	notes    *notes
 	stateDir *statedir.Dir
-	disk     *dataDisk   // nil: no state directory, or its data are too large
-	needs    int64       // memory for these data
-	isCopy   bool        // see replica.Config; set before the loop starts
-	data     *applier    // nil: the machine has no replicated data
+	disk     *dataDisk // nil: no state directory, or its data are too large
+	needs    int64     // memory for these data
+	isCopy   bool      // see replica.Config; set before the loop starts
+	data     *applier
 	page     *shm.Writer // nil: no program reads it
 	mail     *mailbox
 	quit     <-chan struct{}
@@ -139,7 +140,7 @@ const undeliveredMost = 48 << 10
 func (c *core) deliver() {
 	c.sendRepeats()
 	c.undelivered = 0
-	for c.m.Deliver(c.now, &c.fx) || c.data != nil && c.data.applyInLoop() {
+	for c.m.Deliver(c.now, &c.fx) || c.data.applyInLoop() {
 		c.performOne()
 	}
 	if len(c.sends) > 0 {
@@ -211,7 +212,7 @@ func (c *core) performOne() {
 	c.followPace()
 	if len(fx.Notes) > 0 {
 		before := c.history.recorded
-		if c.history.changes(c.m); c.history.recorded != before && c.cfg.Changed != nil {
+		if c.history.changes(c.node); c.history.recorded != before && c.cfg.Changed != nil {
 			c.cfg.Changed()
 		}
 	}
@@ -239,23 +240,17 @@ func (c *core) performOne() {
 	}
 	c.stopped = c.stopped || fx.Stopped
 	fx.Reset()
-	if c.data != nil {
-		c.data.readClock()
-	}
+	c.data.readClock()
 }
 
 // followPace gives the watchdog the token timeout in force, and records overload and cut links.
 func (c *core) followPace() {
-	m, ok := c.m.(*node.Machine)
-	if !ok {
-		return
-	}
-	timeout, starved := m.Pace(c.now)
+	timeout, starved := c.node.Pace(c.now)
 	if limit := int64(timeout / 2); limit != c.stall.Load() {
 		c.stall.Store(limit)
 	}
 	c.history.overload(starved)
-	c.history.cuts(m.Reach())
+	c.history.cuts(c.node.Reach())
 }
 
 func (c *core) note(level slog.Level, text string, attrs ...slog.Attr) {
@@ -295,10 +290,8 @@ func (c *core) noteOf(n *evs.Note) {
 
 // known returns the names of the other daemons within reach.
 func (c *core) known() (names []string) {
-	if m, ok := c.m.(*node.Machine); ok {
-		for _, p := range m.Peers(c.now) {
-			names = append(names, p.Name)
-		}
+	for _, p := range c.node.Peers(c.now) {
+		names = append(names, p.Name)
 	}
 	return names
 }

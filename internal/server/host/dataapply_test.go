@@ -3,7 +3,6 @@
 package host
 
 import (
-	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -15,7 +14,7 @@ import (
 
 // TestDataProgress: a blocked goroutine is busy. One that is idle, or that a panic has ended, is not.
 func TestDataProgress(t *testing.T) {
-	d := newApplier(&core{cfg: &Config{Rand: rand.New(rand.NewPCG(1, 1))}, mail: &mailbox{wake: func() {}}}, nil)
+	d := bareCore(t, nil).data
 	for range maxInFlight {
 		d.inFlight <- struct{}{}
 	}

@@ -26,7 +26,6 @@ const lastWriteTimeout = 30 * time.Second
 // persist), and package disk does it.
 type dataDisk struct {
 	core   *core
-	m      *node.Machine // belongs to the loop
 	files  *disk.Writer
 	id     uint64
 	newID  bool                  // the file with the ID was damaged or missing
@@ -125,13 +124,6 @@ func (d *dataDisk) found() *persist.Config {
 	return &found
 }
 
-// attach connects the machine that was built with d.stored.
-func (d *dataDisk) attach(m *node.Machine) {
-	d.m = m
-	d.stored = nil
-	d.noteFound()
-}
-
 // perform begins the work that the last input has asked for. It does not wait.
 func (d *dataDisk) perform(fx *Effects) {
 	for _, w := range fx.Writes {
@@ -140,13 +132,13 @@ func (d *dataDisk) perform(fx *Effects) {
 	for _, s := range fx.Snapshots {
 		d.snapshots.Go(func() {
 			err := d.files.Snapshot(s)
-			d.inLoop(func(c *core) { d.m.HandleSnapshotWritten(c.now, err, &c.fx) })
+			d.inLoop(func(c *core) { c.node.HandleSnapshotWritten(c.now, err, &c.fx) })
 		})
 	}
 }
 
 // awaitsSnapshot reports whether the last write of a stop would lack its snapshot. It accepts nil.
-func (d *dataDisk) awaitsSnapshot() bool { return d != nil && d.m.DiskAwaitsSnapshot() }
+func (d *dataDisk) awaitsSnapshot() bool { return d != nil && d.core.node.DiskAwaitsSnapshot() }
 
 // inLoop runs an input in the loop, and performs its effects.
 func (d *dataDisk) inLoop(input func(c *core)) {
@@ -194,7 +186,7 @@ func (d *dataDisk) write(w *persist.Write) {
 		r := result
 		r.Took = took
 		r.Space = d.files.Space() // read here, or it could be older than the last one of watchSpace
-		d.m.HandleDiskWritten(c.now, r, &c.fx)
+		c.node.HandleDiskWritten(c.now, r, &c.fx)
 	})
 }
 
@@ -212,7 +204,7 @@ func (d *dataDisk) watchSpace() {
 	for running := true; running; running = d.sleep(disk.RefillPause) {
 		matters := d.files.Refill()
 		if matters {
-			d.inLoop(func(c *core) { d.m.HandleDiskSpace(c.now, d.files.Space(), &c.fx) })
+			d.inLoop(func(c *core) { c.node.HandleDiskSpace(c.now, d.files.Space(), &c.fx) })
 		}
 	}
 }
@@ -224,7 +216,7 @@ func (d *dataDisk) watchFiles() {
 		d.core.stateDir.CheckID(d.id)
 		damaged, err := d.files.Check(d.sleep)
 		if damaged {
-			d.inLoop(func(c *core) { d.m.HandleDiskDamage(c.now, &c.fx) })
+			d.inLoop(func(c *core) { c.node.HandleDiskDamage(c.now, &c.fx) })
 		} else if err != nil {
 			d.postLog(slog.LevelWarn, "cannot read the replicated data on disk, so the next start would fail; check "+
 				"the permissions", slog.String("reason", err.Error()))
@@ -248,7 +240,7 @@ func (d *dataDisk) close(orderly bool, quit <-chan struct{}) {
 	close(d.closing)
 	saves := false
 	if orderly {
-		d.last = new(d.m.StopDisk())
+		d.last = new(d.core.node.StopDisk())
 		saves = d.last.LacksSnapshot || (d.last.Change != nil && !d.core.cfg.DataOnDisk)
 	}
 	close(d.writes)

@@ -101,7 +101,7 @@ func (c *core) noticeAttrs(n disk.Notice) []slog.Attr {
 
 // tellNotices lets the other daemons know whether this one has open notices. It belongs to the loop.
 func (d *dataDisk) tellNotices(c *core) {
-	d.m.HandleDataNotice(c.now, len(c.stateDir.Copies().Notices()) > 0, &c.fx)
+	c.node.HandleDataNotice(c.now, len(c.stateDir.Copies().Notices()) > 0, &c.fx)
 }
 
 // postLog lets the loop log a line, which limits repetitions. The line is lost after the end of the loop. So the lines

@@ -5,8 +5,6 @@ package host
 import (
 	"log/slog"
 	"time"
-
-	"evensong/internal/proto/node"
 )
 
 const (
@@ -17,8 +15,7 @@ const (
 // dataNeeded reports whether the daemon must stay, because other voters still copy the replicated data that it has only
 // in memory. Then it calls leave again, until neededTime is over.
 func (c *core) dataNeeded() bool {
-	m, ok := c.m.(*node.Machine)
-	if !ok || c.disk != nil || !m.Replica().Needed() {
+	if c.disk != nil || !c.node.Replica().Needed() {
 		return false
 	}
 	if c.lastNeed == 0 {

@@ -118,12 +118,8 @@ func (h *recorder) admit(now time.Duration) bool {
 }
 
 // changes records the membership changes that m has made since the last call.
-func (h *recorder) changes(m Machine) {
-	n, ok := m.(*node.Machine)
-	if !ok {
-		return
-	}
-	for _, ch := range n.ChangesAfter(h.recorded) {
+func (h *recorder) changes(m *node.Machine) {
+	for _, ch := range m.ChangesAfter(h.recorded) {
 		h.recorded++
 		e := &history.Event{Kind: history.Membership, Ring: ch.Ring.String(), Members: Names(ch.Members), Joined: Names(ch.Joined), Gone: Names(ch.Gone), Reason: membership.CausesText(ch.Causes)}
 		for _, c := range ch.Causes {

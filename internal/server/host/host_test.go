@@ -29,6 +29,8 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
 	"evensong/internal/proto/evs"
+	"evensong/internal/proto/membership"
+	"evensong/internal/proto/node"
 	"evensong/internal/proto/order"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/session"
@@ -49,6 +51,8 @@ func TestMain(m *testing.M) {
 
 // echo is a machine that returns its input. Set its fields before the start, and read its counters in Host.Do.
 type echo struct {
+	*node.Machine // never starts
+
 	limit    int           // bytes that may wait for a client before its input is refused; zero: no limit
 	perInput int           // bytes taken from one input; zero: all
 	swallow  bool          // no echo: input is only counted
@@ -95,6 +99,17 @@ type echoSession struct {
 	closing bool
 }
 
+// build creates the node, without the roll calls that would give it inputs.
+func (e *echo) build(b Boot) (err error) {
+	cfg := node.Config{Me: evs.ProcID{Name: "a"}}
+	cfg.Membership.RollCall = membership.RollCallOff
+	b.Configure(&cfg)
+	e.Machine, err = node.New(cfg, b.Rand, 0)
+	return err
+}
+
+func (e *echo) Unwrap() *node.Machine { return e.Machine }
+
 func (e *echo) TokenNear(time.Duration) bool { return e.near }
 
 func (e *echo) MakeRoom(now time.Duration, fx *Effects) uint64 {
@@ -107,8 +122,6 @@ func (e *echo) MakeRoom(now time.Duration, fx *Effects) uint64 {
 }
 
 func (e *echo) TokenAsked() bool { return e.asked }
-
-func (e *echo) SetSocketWait(time.Duration) {}
 
 func (e *echo) tick(now time.Duration) {
 	if now < e.now {
@@ -127,8 +140,6 @@ func (e *echo) Start(now time.Duration, fx *Effects) {
 	}
 	fx.Notes = append(fx.Notes, evs.Note{Level: evs.Info, Text: "started", Attrs: []evs.Attr{{Key: "proc", Value: "echo"}}})
 }
-
-func (e *echo) Deliver(time.Duration, *Effects) bool { return false }
 
 func (e *echo) HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, _ *buf.Buffer, fx *Effects) {
 	e.tick(now)
@@ -264,8 +275,6 @@ func (e *echo) HandleClosed(now time.Duration, id uint64, fx *Effects) {
 	fx.Closes = append(fx.Closes, Close{Session: id, Reason: session.ReasonGone}) // must do no harm
 }
 
-func (e *echo) Renews(uint64) bool { return false }
-
 func (e *echo) Output(id uint64, dst [][]byte, limit int) [][]byte {
 	s := e.sessions[id]
 	if s == nil {
@@ -364,9 +373,15 @@ func local(kind LoopKind) Config {
 	}
 }
 
-func start(t testing.TB, cfg Config, m Machine) *Host {
+// fake is an echo, or a machine that embeds one.
+type fake interface {
+	Machine
+	build(Boot) error
+}
+
+func start(t testing.TB, cfg Config, m fake) *Host {
 	t.Helper()
-	h, err := Start(cfg, func(Boot) (Machine, error) { return m, nil })
+	h, err := Start(cfg, func(b Boot) (Machine, error) { return m, m.build(b) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -377,7 +392,21 @@ func start(t testing.TB, cfg Config, m Machine) *Host {
 	return h
 }
 
-func buildEcho(Boot) (Machine, error) { return &echo{}, nil }
+func buildEcho(b Boot) (Machine, error) {
+	m := &echo{}
+	return m, m.build(b)
+}
+
+// bareCore returns a core without a loop, whose machine is an echo.
+func bareCore(t testing.TB, s shell) *core {
+	c := &core{cfg: &Config{}, shell: s, stats: &Stats{}, mail: &mailbox{wake: func() {}}}
+	c.stats.Transport = new(transport.Stats)
+	c.cfg.setDefaults()
+	if err := c.build(&Host{}, buildEcho); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
 
 // do reads the machine in its loop.
 func do(t testing.TB, h *Host, f func()) {
@@ -971,7 +1000,7 @@ func TestBootSegments(t *testing.T) {
 			var boot Boot
 			h, err := Start(cfg, func(b Boot) (Machine, error) {
 				boot = b
-				return &echo{}, nil
+				return buildEcho(b)
 			})
 			if errors.Is(err, transport.ErrPath) {
 				t.Logf("%v: %v", path, err)

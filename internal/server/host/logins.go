@@ -28,7 +28,7 @@ func (c *core) checkLogin(l node.Login) {
 		right, err := c.logins.checker.Check(ctx, l.From, l.User, l.Hash, l.Password)
 		c.mail.post(func() {
 			c.logins.cancel(l.Session)
-			c.m.(*node.Machine).HandleLogin(c.now, l.Session, right, err, &c.fx)
+			c.node.HandleLogin(c.now, l.Session, right, err, &c.fx)
 			c.perform()
 		})
 	})

@@ -12,7 +12,8 @@ import (
 )
 
 // Machine is a whole daemon without its sockets, clock and disk. One goroutine calls all methods. now is the time since
-// the host's start, and never goes back. Each input appends its effects to fx.
+// the host's start, and never goes back. Each input appends its effects to fx. It is a *node.Machine, or a test's
+// wrapper that replaces some of these methods, and returns its node from a method Unwrap.
 //
 // The machine sends first and delivers later, so that other daemons do not wait for the clients of this one:
 //
@@ -68,6 +69,8 @@ type Machine interface {
 	// HandleRefused reports that a host has refused a datagram to at, because no program receives there. Not all hosts
 	// that run the machine learn of that.
 	HandleRefused(now time.Duration, at netip.AddrPort, fx *Effects)
+	// SetListeners sets the addresses to which other daemons send clients.
+	SetListeners(now time.Duration, addrs []string, fx *Effects)
 	// Leave begins the orderly exit, which ends with Effects.Stopped.
 	Leave(now time.Duration, fx *Effects)
 	Advance(now time.Duration, fx *Effects)

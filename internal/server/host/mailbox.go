@@ -129,7 +129,7 @@ func (c *core) readMail() {
 		f()
 	}
 	if len(calls) > 0 {
-		c.m.(*node.Machine).HandleCalls(c.now, calls, &c.fx)
+		c.node.HandleCalls(c.now, calls, &c.fx)
 		clear(calls) // or they would stay in memory
 		c.perform()
 	}

@@ -79,7 +79,8 @@ func (s *sender) Send([]packet.Send) { s.shown = s.p.Shown() }
 func TestPageBeforeSends(t *testing.T) {
 	w := shm.NewWriter(make([]byte, shm.Size))
 	out := &sender{p: w}
-	c := &core{shell: out, stats: &Stats{}, page: w}
+	c := bareCore(t, out)
+	c.page = w
 	c.fx.Page = replica.Page{Until: 1, Epoch: 2, Position: replica.NoPosition}
 	c.fx.Sends = []packet.Send{{Bytes: make([]byte, 100)}}
 	c.performOne()

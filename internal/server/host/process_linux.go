@@ -41,8 +41,7 @@ type processes struct {
 
 // readFirst reads the first bytes of a client on a Unix socket, and takes the file that comes with them.
 func (l *epollLoop) readFirst(c *client, buf []byte) (int, error) {
-	m, isNode := l.m.(*node.Machine)
-	if !isNode || l.processes.strays.Load() >= mostStrays {
+	if l.processes.strays.Load() >= mostStrays {
 		c.mayPass = false
 		return readNow(c.fd, buf)
 	}
@@ -56,7 +55,7 @@ func (l *epollLoop) readFirst(c *client, buf []byte) (int, error) {
 	for i := range messages {
 		files, _ := unix.ParseUnixRights(&messages[i])
 		if len(files) == 1 {
-			m.HandleProcess(c.id, l.watchProcess(c, files[0]))
+			l.node.HandleProcess(c.id, l.watchProcess(c, files[0]))
 		}
 	}
 	return n, nil
@@ -149,7 +148,7 @@ func (l *epollLoop) checkProcess(p *process) {
 		l.lost(p.conn)
 	}
 	if p.client != 0 {
-		l.m.(*node.Machine).HandleExit(l.now, p.client, &l.fx)
+		l.node.HandleExit(l.now, p.client, &l.fx)
 		l.perform()
 	}
 }

@@ -30,7 +30,6 @@ import (
 type filed struct {
 	*served
 	path string
-	node *node.Machine
 }
 
 // startFiled starts daemon name of a file, in which parts of the shell take part in reloads.
@@ -70,9 +69,8 @@ func startChanged(t *testing.T, name, text string, change func(*setup.Config), w
 	}
 	f.host, err = setup.Start(cfg, func(b host.Boot) (host.Machine, error) {
 		m, err := build(b)
-		f.node, _ = m.(*node.Machine)
 		if err == nil && wrap != nil {
-			m = wrap(f.node)
+			m = wrap(m.(*node.Machine))
 		}
 		return m, err
 	})
@@ -92,7 +90,7 @@ func (f *filed) write(text string) { testtext.WriteFile(f.t, f.path, text) }
 // look reads something of the machine.
 func (f *filed) look(read func(m *node.Machine)) {
 	f.t.Helper()
-	if err := f.host.Do(f.t.Context(), func(time.Duration) { read(f.node) }); err != nil {
+	if err := f.host.Read(f.t.Context(), func(m *node.Machine, _ time.Duration) { read(m) }); err != nil {
 		f.t.Fatal(err)
 	}
 }
@@ -104,15 +102,11 @@ func (f *filed) windows() (w [3]int) {
 
 // members are the names in the present configuration.
 func (f *filed) members() string {
-	var names []string
-	f.look(func(m *node.Machine) {
-		if c := m.Configuration(); c != nil {
-			for _, p := range c.Members {
-				names = append(names, p.Name)
-			}
-		}
-	})
-	return strings.Join(names, " ")
+	members, err := f.host.Members(f.t.Context())
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return strings.Join(host.Names(members), " ")
 }
 
 func (f *filed) until(members string) {

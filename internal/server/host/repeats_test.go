@@ -12,7 +12,7 @@ import (
 // Repeated packets of several inputs leave together and before the token, although the machine reuses their memory.
 func TestRepeatsLeaveTogether(t *testing.T) {
 	out := &sent{keep: true}
-	c := &core{shell: out, stats: &Stats{}, m: &echo{}, cfg: &Config{}}
+	c := bareCore(t, out)
 	b := make([]byte, 30000)
 	for i, n := range []int{30000, 30000, 20000, 10, 1, 20} {
 		b[0] = byte(i)

@@ -25,6 +25,8 @@ type lent struct {
 	inRooms, outside int
 }
 
+func (m *lent) Unwrap() *node.Machine { return m.Machine }
+
 func (m *lent) HandleDatagram(now time.Duration, from netip.AddrPort, b []byte, room *buf.Buffer, fx *host.Effects) {
 	if room != nil {
 		m.inRooms++

@@ -41,9 +41,7 @@ func (h *Host) run(l loop) {
 	if c.stateDir != nil {
 		go c.stateDir.Run()
 	}
-	if c.data != nil {
-		go c.data.run()
-	}
+	go c.data.run()
 	if c.disk != nil {
 		go c.disk.run()
 	}
@@ -59,9 +57,7 @@ func (h *Host) run(l loop) {
 		c.history.end(h.err, c.stopped, c.drained)
 		c.closePort()
 		l.release()
-		if c.data != nil {
-			c.data.close()
-		}
+		c.data.close()
 		writers := []<-chan struct{}{c.history.log.Done()}
 		if c.disk != nil {
 			c.disk.close(h.err == nil && c.stopped, h.quit)
@@ -96,12 +92,8 @@ func (h *Host) Refuse() {
 		c := h.core
 		c.draining = true
 		c.turnAway()
-		if m, ok := c.m.(interface {
-			SetListeners(now time.Duration, addrs []string, fx *Effects)
-		}); ok {
-			m.SetListeners(c.now, nil, &c.fx) // the other daemons stop sending clients here
-			c.perform()
-		}
+		c.m.SetListeners(c.now, nil, &c.fx) // the other daemons stop sending clients here
+		c.perform()
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"time"
 
-	"evensong/internal/proto/node"
 	"evensong/internal/server/goruntime"
 )
 
@@ -76,11 +75,10 @@ func (c *core) noteProcs(from, to int) {
 
 // judgeWait tells the machine while the loop's waits slow the ring.
 func (c *core) judgeWait(s goruntime.SchedulerSample) {
-	m, isNode := c.m.(*node.Machine)
-	if !isNode || c.stopped {
+	if c.stopped {
 		return
 	}
-	trip := m.NetworkTrip(c.now)
+	trip := c.node.NetworkTrip(c.now)
 	isDistant := trip > 2*s.Wait // a streak can begin before the first measurement
 	isLong := s.IsCrowded() && s.Wait >= c.slow.limit(trip) && !isDistant
 	if !c.slow.shouldReport(c.now, isLong) {
@@ -94,6 +92,6 @@ func (c *core) judgeWait(s goruntime.SchedulerSample) {
 			slog.Duration("wait", s.Wait.Round(time.Millisecond)), slog.Int("goroutines", s.Demand),
 			slog.Int("gomaxprocs", s.Procs))
 	}
-	m.HandleSlow(c.now, &c.fx)
+	c.node.HandleSlow(c.now, &c.fx)
 	c.perform()
 }

@@ -11,7 +11,6 @@ import (
 	"evensong/internal/admin/ping"
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/buf"
-	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/seal"
 )
@@ -127,13 +126,11 @@ func (c *core) open(from netip.AddrPort, b []byte) []byte {
 // reportSender tells a starting machine of a datagram that has the cluster key, but no packet for it. The handshake
 // takes a further round trip, in which the peer would otherwise seem silent.
 func (c *core) reportSender(from netip.AddrPort, v seal.Verdict) {
-	m, isNode := c.m.(*node.Machine)
-	switch {
-	case !isNode:
-	case v == seal.Own:
-		m.ObserveNoPeer(from)
-	case v == seal.Hello, v == seal.Unproven, v == seal.Silent:
-		m.ObservePeer(c.now, from)
+	switch v {
+	case seal.Own:
+		c.node.ObserveNoPeer(from)
+	case seal.Hello, seal.Unproven, seal.Silent:
+		c.node.ObservePeer(c.now, from)
 	}
 }
 
@@ -157,9 +154,8 @@ var refusals = map[seal.Verdict]advice.Text{
 func (c *core) reportOtherKey(from netip.AddrPort) {
 	from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
 	isSender := func(t ping.Target) bool { return t.Addr == from }
-	m, isNode := c.m.(*node.Machine)
-	if isNode && slices.ContainsFunc(c.cachedTargets(c.now, isSender), isSender) {
-		m.HandleOtherKey(c.now, from)
+	if slices.ContainsFunc(c.cachedTargets(c.now, isSender), isSender) {
+		c.node.HandleOtherKey(c.now, from)
 	}
 }
 

@@ -53,14 +53,6 @@ func (s *sent) Send(sends []packet.Send) {
 	}
 	s.calls = append(s.calls, lengths)
 }
-func (s *sent) markOutput(uint64)   {}
-func (s *sent) markResume(uint64)   {}
-func (s *sent) beginCloseOf(uint64) {}
-func (s *sent) closeAll()           {}
-func (s *sent) connections() int    { return 0 }
-func (s *sent) passPage(uint64)     {}
-func (s *sent) markSuspect(uint64)  {}
-func (s *sent) writeFirst()         {}
 
 // Sealed datagrams keep their order, addresses, and equal lengths. Each is sealed once for all receivers, in batches of
 // limited size. The original does not change.
@@ -128,8 +120,8 @@ func meetBoxes(t testing.TB, a, b *seal.Box) {
 // No datagram takes memory, sealed or opened, and one that is refused only for its line in the log.
 func TestSealingAllocates(t *testing.T) {
 	from := netip.MustParseAddrPort("127.0.0.1:1")
-	m := &echo{}
-	c := &core{shell: &sent{}, stats: &Stats{}, m: m, cfg: &Config{}}
+	c := bareCore(t, &sent{})
+	m := c.m.(*echo)
 	c.sealing.box = seal.New(clusterKeys(t, 1))
 	peer := seal.New(clusterKeys(t, 1))
 	meetBoxes(t, peer, c.sealing.box)
@@ -160,7 +152,7 @@ func TestSealingAllocates(t *testing.T) {
 // daemon remembers only addresses in log lines.
 func TestRefusedIsNotedByAddress(t *testing.T) {
 	var log bytes.Buffer
-	c := &core{shell: &sent{}, stats: &Stats{}, cfg: &Config{}}
+	c := bareCore(t, &sent{})
 	c.notes = newNotes(slog.New(slog.NewTextHandler(&log, nil)), c.stats)
 	go c.notes.run()
 	refuse := func(addr string, port int) {

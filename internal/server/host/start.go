@@ -166,8 +166,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	c.servePort()
 	h.run(l)
-	_, isNode := c.m.(*node.Machine)
-	if isNode && cfg.Alone && cfg.Memory.By != "" {
+	if cfg.Alone && cfg.Memory.By != "" {
 		go h.followPressure(cfg.Memory.Bytes)
 	}
 	return h, nil
@@ -214,14 +213,15 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	if c.m, err = build(boot); err != nil {
 		return err
 	}
-	if m, ok := c.m.(dataMachine); ok {
-		c.data = newApplier(c, m)
+	m := c.m
+	if wrapper, ok := m.(interface{ Unwrap() *node.Machine }); ok {
+		m = wrapper.Unwrap()
 	}
-	if m, ok := c.m.(*node.Machine); ok && c.disk != nil {
-		c.disk.attach(m)
-	} else if c.disk != nil {
-		c.disk.files.Log().Close()
-		c.disk = nil
+	c.node = m.(*node.Machine)
+	c.data = newApplier(c)
+	if c.disk != nil {
+		c.disk.stored = nil // the machine has it
+		c.disk.noteFound()
 	}
 	return nil
 }

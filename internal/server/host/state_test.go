@@ -69,7 +69,7 @@ func TestStoredNumberComesBack(t *testing.T) {
 	var boot Boot
 	h, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, func(b Boot) (Machine, error) {
 		boot = b
-		return &echo{}, nil
+		return buildEcho(b)
 	})
 	if err != nil {
 		t.Fatal(err)

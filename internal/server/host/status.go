@@ -4,7 +4,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"evensong/internal/proto/evs"
@@ -14,11 +13,7 @@ import (
 
 // Read runs f in the loop, between two inputs of the machine. It fails like Do.
 func (h *Host) Read(ctx context.Context, f func(m *node.Machine, now time.Duration)) error {
-	m, ok := h.core.m.(*node.Machine)
-	if !ok {
-		return errors.New("no daemon runs in this process")
-	}
-	return h.Do(ctx, func(now time.Duration) { f(m, now) })
+	return h.Do(ctx, func(now time.Duration) { f(h.core.node, now) })
 }
 
 // Change runs an input of the machine in the loop, and performs its effects. It fails like Do.
@@ -43,12 +38,7 @@ func (h *Host) Progress(ctx context.Context) (steps uint64, moving bool, err err
 }
 
 // DataProgress is Progress for the goroutine that applies updates of replicated data. One step can take seconds.
-func (h *Host) DataProgress() (steps uint64, moving bool) {
-	if h.core.data == nil {
-		return 0, false
-	}
-	return h.core.data.progress()
-}
+func (h *Host) DataProgress() (steps uint64, moving bool) { return h.core.data.progress() }
 
 // Members returns the members of the installed configuration, in ring order; none before the first.
 func (h *Host) Members(ctx context.Context) (members []evs.ProcID, err error) {

@@ -10,7 +10,6 @@ import (
 	"net/netip"
 	"time"
 
-	"evensong/internal/proto/node"
 	"evensong/internal/proto/packet"
 	"evensong/internal/proto/shares"
 	"evensong/internal/server/streams"
@@ -81,7 +80,7 @@ func (h *Host) openStreams(l loop) error {
 				c.reportRefusal(to, failure)
 			})
 		},
-		Reached: func(to, announced netip.AddrPort) { c.mail.post(func() { c.reportAlias(to, announced) }) },
+		Reached: func(to, announced netip.AddrPort) { c.mail.post(func() { c.node.ObserveAlias(to, announced) }) },
 		Stats:   c.stats.Transport,
 	})
 	return l.pollStreams()
@@ -110,15 +109,8 @@ func (c *core) noteStream(to netip.AddrPort, failure *streams.Error) {
 
 // reportRefusal tells the machine that no daemon is at an address, so that it does not wait in vain when it starts.
 func (c *core) reportRefusal(to netip.AddrPort, failure *streams.Error) {
-	if m, isNode := c.m.(*node.Machine); isNode && failure != nil && failure.IsRefusal() {
-		m.ObserveNoPeer(to)
-	}
-}
-
-// reportAlias tells the machine which daemon is at an address, such as that of a proxy.
-func (c *core) reportAlias(to, announced netip.AddrPort) {
-	if m, isNode := c.m.(*node.Machine); isNode {
-		m.ObserveAlias(to, announced)
+	if failure != nil && failure.IsRefusal() {
+		c.node.ObserveNoPeer(to)
 	}
 }
 

@@ -29,10 +29,7 @@ func (c *core) targets() []ping.Target {
 			out = append(out, t)
 		}
 	}
-	m, ok := c.m.(*node.Machine)
-	if !ok {
-		return out
-	}
+	m := c.node
 	if conf := m.Configuration(); conf != nil {
 		for _, p := range conf.Members {
 			t := ping.Target{Name: p.Name, Addr: m.AddrOf(p)}

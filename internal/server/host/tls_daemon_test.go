@@ -96,6 +96,8 @@ type punctual struct {
 	due     map[uint64]time.Duration // when each open session must end
 }
 
+func (m *punctual) Unwrap() *node.Machine { return m.Machine }
+
 func (m *punctual) HandleAccept(now time.Duration, local bool, remote netip.AddrPort, fx *host.Effects) uint64 {
 	id := m.Machine.HandleAccept(now, local, remote, fx)
 	m.due[id] = now + connectTime

@@ -44,6 +44,7 @@ func newMachine(name string, b host.Boot) (*node.Machine, error) {
 // stubborn does not leave its cluster.
 type stubborn struct{ *node.Machine }
 
+func (s stubborn) Unwrap() *node.Machine            { return s.Machine }
 func (stubborn) Leave(time.Duration, *host.Effects) {}
 
 // TestRun: a daemon ends at the second signal at once, at the end of the context, and after a drain.
