@@ -30,13 +30,15 @@ const unsentBytes = 256 << 10
 // limitUnsent applies unsentBytes to the TCP socket of a client. The connection also works if the system refuses.
 func (c *client) limitUnsent() {
 	c.limitsUnsent = true
-	set := func(fd uintptr) {
-		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes)
-	}
+	c.control(func(fd int) { _ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, unsentBytes) })
+}
+
+// control calls f with the descriptor of the client's own socket, also below TLS, unless that is closing.
+func (c *client) control(f func(fd int)) {
 	if c.terminal == nil {
-		set(uintptr(c.fd))
+		f(c.fd)
 	} else if raw, err := c.terminal.outer.SyscallConn(); err == nil {
-		_ = raw.Control(set)
+		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
 	}
 }
 

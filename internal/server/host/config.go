@@ -23,7 +23,6 @@ import (
 	"evensong/internal/proto/advice"
 	"evensong/internal/proto/data"
 	"evensong/internal/proto/dataserver"
-	"evensong/internal/proto/evs"
 	"evensong/internal/proto/node"
 	"evensong/internal/server/disk"
 	"evensong/internal/server/goruntime"
@@ -127,8 +126,6 @@ type Config struct {
 	Messages func(node.AdminMessage)
 	// Changed, if not nil, is called by the loop after each membership change.
 	Changed func()
-	// Trace, if not nil, is called by the loop with the machine's trace. It must not keep the trace.
-	Trace func([]evs.Trace)
 
 	// Alone says that the process runs only this daemon. Then the host adapts Go's processors and memory to the daemon.
 	Alone bool

@@ -206,9 +206,6 @@ func (c *core) performOne() {
 	if len(fx.Data) > 0 {
 		c.data.put(fx.Data)
 	}
-	if len(fx.Trace) > 0 && c.cfg.Trace != nil {
-		c.cfg.Trace(fx.Trace)
-	}
 	c.followPace()
 	if len(fx.Notes) > 0 {
 		before := c.history.recorded

@@ -78,12 +78,8 @@ func (f *loadingFolder) Read(name string) ([]byte, error) {
 	return f.ReadParts(name, f.progress)
 }
 
-func (f *loadingFolder) Pieces(name string) ([][]byte, error) {
-	if f.progress == nil {
-		return f.Folder.Pieces(name)
-	}
-	return f.ReadPieces(name, f.progress)
-}
+// Pieces reads the snapshot, which only the start does.
+func (f *loadingFolder) Pieces(name string) ([][]byte, error) { return f.ReadPieces(name, f.progress) }
 
 func (d *dataDisk) open() error {
 	cfg := d.core.cfg
@@ -117,13 +113,6 @@ func (d *dataDisk) open() error {
 	return nil
 }
 
-// found describes the disk for the node.
-func (d *dataDisk) found() *persist.Config {
-	found := d.files.Found()
-	found.Path = d.core.cfg.StateDir
-	return &found
-}
-
 // perform begins the work that the last input has asked for. It does not wait.
 func (d *dataDisk) perform(fx *Effects) {
 	for _, w := range fx.Writes {
@@ -132,21 +121,13 @@ func (d *dataDisk) perform(fx *Effects) {
 	for _, s := range fx.Snapshots {
 		d.snapshots.Go(func() {
 			err := d.files.Snapshot(s)
-			d.inLoop(func(c *core) { c.node.HandleSnapshotWritten(c.now, err, &c.fx) })
+			d.core.postInput(func(c *core) { c.node.HandleSnapshotWritten(c.now, err, &c.fx) })
 		})
 	}
 }
 
 // awaitsSnapshot reports whether the last write of a stop would lack its snapshot. It accepts nil.
 func (d *dataDisk) awaitsSnapshot() bool { return d != nil && d.core.node.DiskAwaitsSnapshot() }
-
-// inLoop runs an input in the loop, and performs its effects.
-func (d *dataDisk) inLoop(input func(c *core)) {
-	d.core.mail.post(func() {
-		input(d.core)
-		d.core.perform()
-	})
-}
 
 // run performs the writes until close.
 func (d *dataDisk) run() {
@@ -155,7 +136,7 @@ func (d *dataDisk) run() {
 	defer watchers.Wait()
 	defer d.snapshots.Wait()
 	defer d.files.Log().Close()
-	d.inLoop(d.tellNotices)
+	d.core.postInput(d.tellNotices)
 	watchers.Go(d.watchFiles)
 	watchers.Go(d.watchSpace)
 	for w := range d.writes {
@@ -179,7 +160,7 @@ func (d *dataDisk) write(w *persist.Write) {
 	d.core.stats.DataWriteTime.Add(int64(took))
 	d.noteError(result.Err)
 	hasAppended := result.Err == nil && !w.Change.Whole
-	d.inLoop(func(c *core) {
+	d.core.postInput(func(c *core) {
 		if hasAppended {
 			c.logWrites.Add(took, 1)
 		}
@@ -204,7 +185,7 @@ func (d *dataDisk) watchSpace() {
 	for running := true; running; running = d.sleep(disk.RefillPause) {
 		matters := d.files.Refill()
 		if matters {
-			d.inLoop(func(c *core) { c.node.HandleDiskSpace(c.now, d.files.Space(), &c.fx) })
+			d.core.postInput(func(c *core) { c.node.HandleDiskSpace(c.now, d.files.Space(), &c.fx) })
 		}
 	}
 }
@@ -216,7 +197,7 @@ func (d *dataDisk) watchFiles() {
 		d.core.stateDir.CheckID(d.id)
 		damaged, err := d.files.Check(d.sleep)
 		if damaged {
-			d.inLoop(func(c *core) { c.node.HandleDiskDamage(c.now, &c.fx) })
+			d.core.postInput(func(c *core) { c.node.HandleDiskDamage(c.now, &c.fx) })
 		} else if err != nil {
 			d.postLog(slog.LevelWarn, "cannot read the replicated data on disk, so the next start would fail; check "+
 				"the permissions", slog.String("reason", err.Error()))

@@ -91,7 +91,7 @@ func (d *dataDisk) noteCopy(kind disk.CopyKind, path string) {
 	notice := kind.Notice(path)
 	d.postLog(slog.LevelWarn, noticeLine, d.core.noticeAttrs(notice)...)
 	d.core.history.loss(notice)
-	d.inLoop(d.tellNotices)
+	d.core.postInput(d.tellNotices)
 }
 
 func (c *core) noticeAttrs(n disk.Notice) []slog.Attr {

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/netip"
 	"os"
-	"syscall"
 	"time"
 	"unsafe"
 
@@ -18,6 +17,7 @@ import (
 	"evensong/internal/proto/shares"
 	"evensong/internal/server/goruntime"
 	"evensong/internal/server/listener"
+	"evensong/internal/server/streams"
 	"evensong/internal/server/transport"
 )
 
@@ -213,10 +213,9 @@ func (l *epollLoop) pollStreams() error {
 
 // addListener implements shell.
 func (l *epollLoop) addListener(ln *listener.Listener) error {
-	fd, err := dupListener(ln)
-	ln.Listener.Close() // the duplicate stays open; Go's poller need not know it
+	fd, err := streams.Detach(ln.Listener.(streams.Socket))
 	if err != nil {
-		return err
+		return os.NewSyscallError("fcntl", err)
 	}
 	l.listeners, l.lnFDs = append(l.listeners, ln), append(l.lnFDs, fd)
 	return l.watch(fd, target{kind: targetListener, index: len(l.lnFDs) - 1}, unix.EPOLLIN)
@@ -239,20 +238,6 @@ func (l *epollLoop) closeListenersAt(port uint16) {
 	}
 }
 
-// dupListener returns our own descriptor for a listener.
-func dupListener(ln *listener.Listener) (fd int, err error) {
-	raw, err := ln.Listener.(syscall.Conn).SyscallConn()
-	if err != nil {
-		return -1, err
-	}
-	var dupErr error
-	err = raw.Control(func(old uintptr) { fd, dupErr = unix.FcntlInt(old, unix.F_DUPFD_CLOEXEC, 0) })
-	if err == nil {
-		err = os.NewSyscallError("fcntl", dupErr)
-	}
-	return fd, err
-}
-
 // release implements loop.
 func (l *epollLoop) release() {
 	for _, t := range l.targets {
@@ -262,8 +247,6 @@ func (l *epollLoop) release() {
 		if t.kind == targetProcess {
 			unix.Close(t.process.fd)
 		}
-	}
-	for _, t := range l.targets {
 		if t.kind == targetClient && t.c.terminal != nil {
 			t.c.terminal.end()
 		}

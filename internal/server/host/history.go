@@ -30,7 +30,7 @@ const (
 // loss.
 type recorder struct {
 	log   *history.Log
-	clock func() time.Time // nil: time.Now
+	clock func() time.Time
 
 	recorded int       // membership changes
 	ring     string    // of the last one
@@ -49,15 +49,8 @@ type recorder struct {
 
 // add records an event that happens at this moment.
 func (h *recorder) add(e *history.Event) {
-	e.Time = h.now()
+	e.Time = h.clock()
 	h.log.Add(e)
-}
-
-func (h *recorder) now() time.Time {
-	if h.clock != nil {
-		return h.clock()
-	}
-	return time.Now()
 }
 
 // openHistory opens the event log of a daemon.
@@ -179,17 +172,19 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 		return ""
 	}
 	e := &history.Event{Text: n.Text}
+	peer := nameOf(text("peer"))
+	blame := func(fault string) {
+		if peer != "" { // otherwise the note is about this daemon
+			e.Daemons, e.Text = []string{peer}, "daemon "+peer+" "+fault
+		}
+	}
 	switch n.Topic {
 	case evs.TopicView:
 		if !h.admit(now) {
 			return
 		}
 		e.Kind, e.Group, e.Client, e.Reason = history.Group, text("group"), text("session"), text("reason")
-		for _, a := range n.Attrs {
-			if size, ok := a.Value.(int); ok && a.Key == "members" {
-				e.Size = size
-			}
-		}
+		readAttr(n, "members", &e.Size)
 		e.Text = viewText(e)
 	case evs.TopicSlow, evs.TopicCaughtUp, evs.TopicClosed, evs.TopicClosedSlow, evs.TopicEvicted:
 		if !h.admit(now) {
@@ -209,7 +204,6 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 	case evs.TopicRingLeft:
 		h.leave(n)
 		e.Kind, e.Ring, e.Reason = history.RingLeft, text("ring"), text("reason")
-		peer := nameOf(text("peer"))
 		if peer != "" {
 			e.Daemons = []string{peer}
 		}
@@ -217,33 +211,20 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 	case evs.TopicShortPath, evs.TopicLongPath:
 		e.Kind, e.Daemons, e.Over = history.PacketSize, strings.Fields(text("peers")), n.Topic == evs.TopicLongPath
 	case evs.TopicSilent:
-		peer := nameOf(text("peer"))
 		silence, _ := time.ParseDuration(text("silence")) // the order has formatted it
 		e = &history.Event{
 			Kind: history.Silence, Ring: text("ring"), Daemons: []string{peer}, Seconds: silence.Seconds(),
 			Text: fmt.Sprintf("%s did not answer the roll call for %v", peer, silence),
 		}
 	case evs.TopicFlapping, evs.TopicReturns:
-		e.Kind = history.Flapping
-		e.Over = n.Topic == evs.TopicReturns
-		if peer := nameOf(text("peer")); peer != "" {
-			e.Daemons = []string{peer}
-			e.Text = "daemon " + peer + " stalls again and again, and stays out until it is steady"
-		}
+		e.Kind, e.Over = history.Flapping, n.Topic == evs.TopicReturns
+		blame("stalls again and again, and stays out until it is steady")
 	case evs.TopicLossy, evs.TopicLossEnds:
-		e.Kind = history.Lossy
-		e.Over = n.Topic == evs.TopicLossEnds
-		if peer := nameOf(text("peer")); peer != "" {
-			e.Daemons = []string{peer}
-			e.Text = "daemon " + peer + " " + history.LossyText
-		}
+		e.Kind, e.Over = history.Lossy, n.Topic == evs.TopicLossEnds
+		blame(history.LossyText)
 	case evs.TopicLate, evs.TopicLateEnds:
-		e.Kind = history.Late
-		e.Over = n.Topic == evs.TopicLateEnds
-		if peer := nameOf(text("peer")); peer != "" {
-			e.Daemons = []string{peer}
-			e.Text = "daemon " + peer + " " + history.LateText
-		}
+		e.Kind, e.Over = history.Late, n.Topic == evs.TopicLateEnds
+		blame(history.LateText)
 	case evs.TopicExpired:
 		e.Kind, e.Over = history.Operator, true
 	default:
@@ -288,26 +269,24 @@ func faultText(peer, reason string) string {
 
 // leave records that the daemon leaves its ring.
 func (h *recorder) leave(n *evs.Note) {
+	readAttr(n, "ring", &h.left)
+	readAttr(n, "pass", &h.pass)
+	readAttr(n, "held", &h.held)
+	var age time.Duration
+	if readAttr(n, "token", &age) {
+		h.token = h.clock().Add(-age).UTC().Truncate(time.Microsecond)
+	}
+}
+
+// readAttr copies an attribute of a note, and reports whether the note has it with this type.
+func readAttr[T any](n *evs.Note, key string, to *T) bool {
 	for _, a := range n.Attrs {
-		switch v := a.Value.(type) {
-		case string:
-			if a.Key == "ring" {
-				h.left = v
-			}
-		case uint64:
-			if a.Key == "pass" {
-				h.pass = v
-			}
-		case bool:
-			if a.Key == "held" {
-				h.held = v
-			}
-		case time.Duration:
-			if a.Key == "token" {
-				h.token = h.now().Add(-v).UTC().Truncate(time.Microsecond)
-			}
+		if v, ok := a.Value.(T); ok && a.Key == key {
+			*to = v
+			return true
 		}
 	}
+	return false
 }
 
 // viewText describes a change of a group in a sentence.

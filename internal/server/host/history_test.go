@@ -3,6 +3,7 @@
 package host
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"testing"
@@ -13,33 +14,39 @@ import (
 	"evensong/internal/proto/membership"
 )
 
-// Groups that change thousands of times in a second cost the log little, and the log says how much it lacks.
-func TestHistoryOfCrowds(t *testing.T) {
-	h := recorder{log: history.Open("a", "", nil)}
-	n := &evs.Note{Topic: evs.TopicView, Attrs: []evs.Attr{{Key: "group", Value: "g"}, {Key: "members", Value: 1}}}
-	for i := range 10_000 {
-		h.note(time.Duration(i)*time.Microsecond, n)
-	}
-	h.note(time.Minute, n)
+// eventsOf returns the events that a recorder makes of some notes.
+func eventsOf(record func(h *recorder)) []json.RawMessage {
+	h := &recorder{log: history.Open("a", "", nil), clock: time.Now}
+	record(h)
 	go h.log.Run()
 	h.log.Close()
 	p, _ := h.log.Page(history.Query{Limit: 1000})
-	if len(p.Events) != crowdBurst+2 || !strings.Contains(string(p.Events[crowdBurst]), fmt.Sprintf(`"size":%d`, 10_000-crowdBurst)) {
-		t.Errorf("%d events, the last but one is %s", len(p.Events), p.Events[len(p.Events)-2])
+	return p.Events
+}
+
+// Groups that change thousands of times in a second cost the log little, and the log says how much it lacks.
+func TestHistoryOfCrowds(t *testing.T) {
+	n := &evs.Note{Topic: evs.TopicView, Attrs: []evs.Attr{{Key: "group", Value: "g"}, {Key: "members", Value: 1}}}
+	events := eventsOf(func(h *recorder) {
+		for i := range 10_000 {
+			h.note(time.Duration(i)*time.Microsecond, n)
+		}
+		h.note(time.Minute, n)
+	})
+	omitted := fmt.Sprintf(`"size":%d`, 10_000-crowdBurst)
+	if len(events) != crowdBurst+2 || !strings.Contains(string(events[crowdBurst]), omitted) {
+		t.Errorf("%d events, the last but one is %s", len(events), events[len(events)-2])
 	}
 }
 
 // The event about a fault names the daemon that has failed, and not the one that has noticed it.
 func TestHistoryOfFault(t *testing.T) {
-	h := recorder{log: history.Open("a", "", nil)}
-	h.note(0, &evs.Note{Topic: evs.TopicRingLeft, Attrs: []evs.Attr{
+	n := &evs.Note{Topic: evs.TopicRingLeft, Attrs: []evs.Attr{
 		{Key: "reason", Value: "member stopped responding"}, {Key: "peer", Value: "c/1f"},
-	}})
-	go h.log.Run()
-	h.log.Close()
-	p, _ := h.log.Page(history.Query{Limit: 1})
-	if len(p.Events) != 1 || !strings.Contains(string(p.Events[0]), `"daemon c stopped responding"`) {
-		t.Errorf("%s", p.Events)
+	}}
+	events := eventsOf(func(h *recorder) { h.note(0, n) })
+	if len(events) != 1 || !strings.Contains(string(events[0]), `"daemon c stopped responding"`) {
+		t.Errorf("%s", events)
 	}
 }
 
@@ -48,12 +55,7 @@ func TestHistoryOfReturn(t *testing.T) {
 	for topic, kind := range map[evs.Topic]history.Kind{
 		evs.TopicReturns: history.Flapping, evs.TopicLossEnds: history.Lossy, evs.TopicLateEnds: history.Late,
 	} {
-		h := recorder{log: history.Open("a", "", nil)}
-		h.note(0, &evs.Note{Topic: topic})
-		go h.log.Run()
-		h.log.Close()
-		p, _ := h.log.Page(history.Query{Limit: 1})
-		got := fmt.Sprintf("%s", p.Events)
+		got := fmt.Sprintf("%s", eventsOf(func(h *recorder) { h.note(0, &evs.Note{Topic: topic}) }))
 		if !strings.Contains(got, `"`+string(kind)+`"`) || !strings.Contains(got, `"over":true`) {
 			t.Errorf("%s: %s", kind, got)
 		}

@@ -26,10 +26,9 @@ func (c *core) checkLogin(l node.Login) {
 	c.logins.cancels[l.Session] = cancel
 	c.logins.running.Go(func() {
 		right, err := c.logins.checker.Check(ctx, l.From, l.User, l.Hash, l.Password)
-		c.mail.post(func() {
+		c.postInput(func(c *core) {
 			c.logins.cancel(l.Session)
 			c.node.HandleLogin(c.now, l.Session, right, err, &c.fx)
-			c.perform()
 		})
 	})
 }

@@ -122,6 +122,14 @@ func (m *mailbox) close() {
 	m.waking.Wait()
 }
 
+// postInput makes the loop run an input of the machine, and perform its effects. It fails like mailbox.post.
+func (c *core) postInput(input func(c *core)) bool {
+	return c.mail.post(func() {
+		input(c)
+		c.perform()
+	})
+}
+
 // readMail runs the functions of other goroutines, and gives the machine their calls.
 func (c *core) readMail() {
 	queue, calls := c.mail.take()

@@ -154,20 +154,16 @@ func (n *notes) note(now time.Duration, level slog.Level, text string, attrs ...
 		n.stats.NotesSuppressed.Add(1)
 		return
 	}
-	n.sumUp(now, text, c)
+	if c.suppressed > 0 {
+		n.put(slog.LevelWarn, "suppressed repeated log lines",
+			slog.String("text", text), slog.Int("lines", c.suppressed), slog.Duration("within", now-c.written))
+		c.suppressed = 0
+	}
 	if c.n++; c.n >= noteBurst {
 		c.pause = min(max(2*c.pause, notePause), noteMost)
 	}
 	c.written = now
 	n.put(level, text, attrs...)
-}
-
-// sumUp logs the number of omitted lines of a text.
-func (n *notes) sumUp(now time.Duration, text string, c *noteCount) {
-	if c.suppressed > 0 {
-		n.put(slog.LevelWarn, "suppressed repeated log lines", slog.String("text", text), slog.Int("lines", c.suppressed), slog.Duration("within", now-c.written))
-		c.suppressed = 0
-	}
 }
 
 // put queues one line, however often its text was logged. It never waits for the handler.

@@ -236,13 +236,13 @@ func (l *portableLoop) resume(c *pclient) {
 	}
 	used := l.m.HandleInput(l.now, c.id, c.rest, &l.fx)
 	if c.rest = c.rest[used:]; len(c.rest) == 0 {
-		l.unpause(c)
+		l.stopInput(c)
 	}
 	l.perform()
 }
 
-// unpause makes the reader continue.
-func (l *portableLoop) unpause(c *pclient) {
+// stopInput drops refused input, and makes the reader continue.
+func (l *portableLoop) stopInput(c *pclient) {
 	if c.paused {
 		c.paused, c.rest = false, nil
 		l.stats.ClientsPaused.Add(-1)
@@ -311,9 +311,6 @@ func (l *portableLoop) written(c *pclient, n int, err error) {
 		l.write(c)
 	}
 }
-
-// stopInput implements clientLoop.
-func (l *portableLoop) stopInput(c *pclient) { l.unpause(c) }
 
 // lost ends a session whose client went away.
 func (l *portableLoop) lost(c *pclient) {

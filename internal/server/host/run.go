@@ -88,12 +88,10 @@ func protect(run func() error) (err error) {
 
 // Refuse makes the host refuse new clients. Connected ones stay.
 func (h *Host) Refuse() {
-	h.mail.post(func() {
-		c := h.core
+	h.core.postInput(func(c *core) {
 		c.draining = true
 		c.turnAway()
 		c.m.SetListeners(c.now, nil, &c.fx) // the other daemons stop sending clients here
-		c.perform()
 	})
 }
 

@@ -119,7 +119,7 @@ func Start(cfg Config, build func(Boot) (Machine, error)) (_ *Host, err error) {
 	}
 	undo = append(undo, func() { listener.CloseAll(ls) })
 	h.setAddrs(ls)
-	c.history.log = openHistory(&cfg, c.notes)
+	c.history = recorder{log: openHistory(&cfg, c.notes), clock: time.Now}
 	if cfg.Keys != nil {
 		c.sealing.box = seal.New(cfg.Keys)
 		cfg.Logger.Info("datagrams between daemons are encrypted", "key", cfg.Keys.String())
@@ -208,7 +208,8 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	}
 	if c.disk != nil {
 		boot.DataID, boot.DataDurableState = c.disk.id, c.disk.stored
-		boot.Disk = c.disk.found()
+		boot.Disk = new(c.disk.files.Found())
+		boot.Disk.Path = c.cfg.StateDir
 	}
 	if c.m, err = build(boot); err != nil {
 		return err

@@ -112,10 +112,7 @@ func (c *core) storedVoters() membership.KnownVoters {
 
 // postStored passes the result of a write to the machine. It runs outside the loop, as the next two functions do.
 func (c *core) postStored(id uint64, err error) {
-	c.mail.post(func() {
-		c.m.HandleStored(c.now, id, err, &c.fx)
-		c.perform()
-	})
+	c.postInput(func(c *core) { c.m.HandleStored(c.now, id, err, &c.fx) })
 }
 
 func (c *core) noteRepairedFile(name string) {

@@ -117,12 +117,7 @@ func (l *epollLoop) terminate(c *client, config *tls.Config) {
 			return false
 		}
 	}
-	t.failed = func(why string) {
-		l.mail.post(func() {
-			l.m.RefuseTLS(l.now, id, why, &l.fx)
-			l.perform()
-		})
-	}
+	t.failed = func(why string) { l.postInput(func(*core) { l.m.RefuseTLS(l.now, id, why, &l.fx) }) }
 	old := c.fd
 	_ = unix.EpollCtl(l.clientsEP, unix.EPOLL_CTL_DEL, old, nil)
 	l.targets[old] = target{}

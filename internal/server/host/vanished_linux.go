@@ -42,11 +42,6 @@ func (l *epollLoop) sweep() {
 
 // tcpInfo returns the system's information about a connection; nil: none.
 func (c *client) tcpInfo() (info *unix.TCPInfo) {
-	ask := func(fd uintptr) { info, _ = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }
-	if c.terminal == nil {
-		ask(uintptr(c.fd))
-	} else if raw, err := c.terminal.outer.SyscallConn(); err == nil {
-		_ = raw.Control(ask) // it fails if the client is closing
-	}
+	c.control(func(fd int) { info, _ = unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO) })
 	return info
 }

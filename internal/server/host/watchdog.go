@@ -40,9 +40,6 @@ func newWatchdog(limit func() time.Duration, stats *Stats, late func(time.Durati
 
 // run watches until stop is closed.
 func (w *watchdog) run(stop <-chan struct{}) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	<-timer.C
 	for {
 		if w.resting.Load() {
 			select {
@@ -54,11 +51,10 @@ func (w *watchdog) run(stop <-chan struct{}) {
 		}
 		nap := min(max(w.limit(), leastNap), mostNap)
 		before := time.Now()
-		timer.Reset(nap)
 		select {
 		case <-stop:
 			return
-		case <-timer.C:
+		case <-time.After(nap):
 		}
 		w.overslept(time.Since(before) - nap)
 	}

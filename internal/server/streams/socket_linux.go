@@ -5,6 +5,7 @@ package streams
 import (
 	"io"
 	"net"
+	"syscall"
 	"time"
 	"unsafe"
 
@@ -35,18 +36,24 @@ func shortenTimers(c *conn) {
 }
 
 // control calls f with the descriptor of a connection, unless that is closed.
-func control(tcp *net.TCPConn, f func(fd int)) {
-	raw, err := tcp.SyscallConn()
+func control(s syscall.Conn, f func(fd int)) {
+	raw, err := s.SyscallConn()
 	if err == nil {
 		_ = raw.Control(func(fd uintptr) { f(int(fd)) })
 	}
 }
 
-// Detach returns a descriptor for a connection that Go's poller does not watch, and closes the connection.
-func Detach(tcp *net.TCPConn) (fd int, err error) {
+// A Socket is a connection or a listener of the system.
+type Socket interface {
+	syscall.Conn
+	io.Closer
+}
+
+// Detach returns a descriptor for a socket that Go's poller does not watch, and closes the socket.
+func Detach(s Socket) (fd int, err error) {
 	fd, err = -1, net.ErrClosed
-	control(tcp, func(old int) { fd, err = unix.FcntlInt(uintptr(old), unix.F_DUPFD_CLOEXEC, 0) })
-	_ = tcp.Close()
+	control(s, func(old int) { fd, err = unix.FcntlInt(uintptr(old), unix.F_DUPFD_CLOEXEC, 0) })
+	_ = s.Close()
 	return fd, err
 }
 
