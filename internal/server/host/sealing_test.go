@@ -36,7 +36,7 @@ func keyID(t *testing.T, secret string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return k.ID().String()
+	return k.String()
 }
 
 // keyLine is the directive for a file with these secrets.

@@ -3,6 +3,7 @@
 package seal
 
 import (
+	"bytes"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hkdf"
@@ -15,6 +16,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"slices"
 	"strings"
 )
 
@@ -45,11 +47,7 @@ type Key struct {
 
 // NewKey returns the key of a secret.
 func NewKey(secret [KeySize]byte) (Key, error) {
-	same := true
-	for _, b := range secret {
-		same = same && b == secret[0]
-	}
-	if same {
+	if bytes.Count(secret[:], secret[:1]) == KeySize {
 		return Key{}, errors.New("all bytes of the key are the same; use a random key")
 	}
 	prk, err := hkdf.Extract(sha256.New, secret[:], nil)
@@ -62,9 +60,6 @@ func NewKey(secret [KeySize]byte) (Key, error) {
 	}
 	return Key{[sha256.Size]byte(prk), KeyID(binary.LittleEndian.Uint32(id))}, nil
 }
-
-// ID identifies the key.
-func (k Key) ID() KeyID { return k.id }
 
 // String is the ID, so that no log gets the secret.
 func (k Key) String() string { return k.id.String() }
@@ -109,14 +104,13 @@ func NewKeys(list ...Key) (*Keys, error) {
 	if len(list) > MaxKeys {
 		return nil, fmt.Errorf("%d keys: use at most %d; remove keys that no daemon uses for encryption", len(list), MaxKeys)
 	}
+	keys := &Keys{slices.Clone(list)}
 	for i, k := range list {
-		for _, o := range list[:i] {
-			if o.id == k.id {
-				return nil, fmt.Errorf("the key %v is listed twice", k)
-			}
+		if keys.index(k.id) < i {
+			return nil, fmt.Errorf("the key %v is listed twice", k)
 		}
 	}
-	return &Keys{append([]Key(nil), list...)}, nil
+	return keys, nil
 }
 
 // IDs returns the IDs of the keys, beginning with the sealing key.
@@ -140,30 +134,17 @@ func (k *Keys) Derive(purpose string) (secrets [][]byte) {
 }
 
 // Equal reports whether both have the same keys in the same order.
-func (k *Keys) Equal(o *Keys) bool {
-	if len(k.list) != len(o.list) {
-		return false
-	}
-	for i := range k.list {
-		if !k.list[i].equal(&o.list[i]) {
-			return false
-		}
-	}
-	return true
-}
+func (k *Keys) Equal(o *Keys) bool { return slices.EqualFunc(k.list, o.list, Key.equal) }
 
-func (k *Key) equal(o *Key) bool { return hmac.Equal(k.prk[:], o.prk[:]) }
+func (k Key) equal(o Key) bool { return hmac.Equal(k.prk[:], o.prk[:]) }
 
 // String describes the use of each key: "encrypts with 1a2b3c4d, also decrypts with 5e6f7081".
 func (k *Keys) String() string {
 	s := "encrypts with " + k.list[0].String()
-	for i := range k.list[1:] {
-		if i == 0 {
-			s += ", also decrypts with "
-		} else {
-			s += " and "
-		}
-		s += k.list[i+1].String()
+	link := ", also decrypts with "
+	for _, other := range k.list[1:] {
+		s += link + other.String()
+		link = " and "
 	}
 	return s
 }

@@ -10,6 +10,7 @@ import (
 	"encoding/binary"
 	"hash"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -161,10 +162,8 @@ func (x *Box) SetKeys(keys *Keys) {
 		old := s.ciphers
 		s.ciphers = [MaxKeys]cipher.AEAD{}
 		for i := range keys.list {
-			for j := range before.list {
-				if keys.list[i].equal(&before.list[j]) {
-					s.ciphers[i] = old[j]
-				}
+			if j := slices.IndexFunc(before.list, keys.list[i].equal); j >= 0 {
+				s.ciphers[i] = old[j]
 			}
 		}
 	}

@@ -7,8 +7,10 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"maps"
 	"net"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -128,10 +130,7 @@ func (p *Port) SetTrust(t *Trust) (closed int) {
 		return 0
 	}
 	p.mu.Lock()
-	var open []*conn
-	for c := range p.secured {
-		open = append(open, c)
-	}
+	open := slices.Collect(maps.Keys(p.secured))
 	p.mu.Unlock()
 	for _, c := range open {
 		if !p.recheck(c) {

@@ -108,12 +108,9 @@ func NoSockets(local netip.AddrPort) *Batch {
 
 // OpenBatch binds the sockets of a valid cfg and joins its groups.
 func OpenBatch(cfg Config) (*Batch, error) {
-	b := &Batch{is4: cfg.Bind.Addr().Is4(), many: true, refused: make(map[netip.AddrPort]refusal), plan: planner{groups: cfg.Groups}, zoneNames: make(map[uint32]string), zoneNumber: make(map[string]uint32)}
+	b := &Batch{is4: cfg.Bind.Addr().Is4(), many: true, refused: make(map[netip.AddrPort]refusal),
+		zoneNames: make(map[uint32]string), zoneNumber: make(map[string]uint32)}
 	if err := b.open(cfg); err != nil {
-		b.Close()
-		return nil, err
-	}
-	if err := b.choose(cfg.Path); err != nil {
 		b.Close()
 		return nil, err
 	}
@@ -174,26 +171,10 @@ func (b *Batch) open(cfg Config) error {
 	if v, err := unix.GetsockoptInt(main, unix.SOL_SOCKET, unix.SO_SNDBUF); err == nil {
 		b.stats.SendBuffer.Store(int64(v))
 	}
-	if len(cfg.Groups) == 0 {
-		return nil
-	}
-	ifi, err := multicastInterface(cfg)
-	if err != nil {
+	if err := b.plan.join(cfg, &b.stats, b.group); err != nil {
 		return err
 	}
-	index := 0
-	if ifi != nil {
-		index = ifi.Index
-	}
-	for _, g := range cfg.Groups {
-		firstGroupFD := len(b.fds)
-		if err := b.group(cfg, g, index); err != nil {
-			b.closeFrom(firstGroupFD)
-			b.stats.groupError(err)
-			b.plan.without(g.Addr)
-		}
-	}
-	return nil
+	return b.choose(cfg.Path)
 }
 
 // addIPv6 opens the socket of Config.AddIPv6, if the system has IPv6 and the port is free.

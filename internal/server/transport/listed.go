@@ -48,9 +48,11 @@ func (l *Listed) Set(addrs []netip.Addr) {
 	next := &listing{text: fmt.Sprint(here)}
 	old := l.current.Load()
 	if old != nil && old.text == next.text {
-		next.all = old.all // localAddrs is slow on a host with many interfaces
+		next.all = old.all // Addresses is slow on a host with many interfaces
 	} else {
-		next.all = localAddrs()
+		for d, p := range Addresses {
+			next.all = append(next.all, local{p, d.Index})
+		}
 	}
 	for _, a := range addrs {
 		i := slices.IndexFunc(next.all, func(x local) bool { return x.Addr() == a })
@@ -69,14 +71,6 @@ func (l *Listed) load() *listing {
 		return nil
 	}
 	return l.current.Load()
-}
-
-// localAddrs returns the addresses of this host.
-func localAddrs() (all []local) {
-	for d, p := range Addresses {
-		all = append(all, local{p, d.Index})
-	}
-	return all
 }
 
 func (l *listing) source(to netip.AddrPort) netip.Addr {

@@ -62,7 +62,6 @@ func (c *MemConn) Send(sends []packet.Send) {
 	defer c.net.mu.RUnlock()
 	for i := range sends {
 		for _, to := range sends[i].To {
-			c.stats.SendCalls.Add(1)
 			peer := c.net.endpoints[to]
 			if peer == nil || c.net.drop != nil && c.net.drop(c.addr, to) {
 				continue // a network does not tell
@@ -70,10 +69,7 @@ func (c *MemConn) Send(sends []packet.Send) {
 			b := append([]byte(nil), sends[i].Bytes...)
 			select {
 			case peer.in <- Datagram{From: c.addr, Bytes: b}:
-				c.stats.DatagramsOut.Add(1)
-				c.stats.BytesOut.Add(uint64(len(b)))
 			default:
-				c.stats.DropsFull.Add(1)
 			}
 		}
 	}
@@ -86,11 +82,7 @@ func (c *MemConn) Sources() []Source { return []Source{c} }
 func (c *MemConn) Receive(b []byte) (int, netip.AddrPort, error) {
 	select {
 	case d := <-c.in:
-		n := copy(b, d.Bytes)
-		c.stats.ReceiveCalls.Add(1)
-		c.stats.DatagramsIn.Add(1)
-		c.stats.BytesIn.Add(uint64(n))
-		return n, d.From, nil
+		return copy(b, d.Bytes), d.From, nil
 	case <-c.closed:
 		return 0, netip.AddrPort{}, net.ErrClosed
 	}
@@ -99,7 +91,7 @@ func (c *MemConn) Receive(b []byte) (int, netip.AddrPort, error) {
 // LocalAddr implements Conn.
 func (c *MemConn) LocalAddr() netip.AddrPort { return c.addr }
 
-// Stats implements Conn.
+// Stats implements Conn. It counts nothing.
 func (c *MemConn) Stats() *Stats { return &c.stats }
 
 // Close implements Conn and frees the address.

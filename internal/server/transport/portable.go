@@ -51,37 +51,9 @@ func OpenPortable(cfg Config) (*Portable, error) {
 			network = "udp" // serves IPv4, too
 		}
 	}
-	main, err := net.ListenUDP(network, net.UDPAddrFromAddrPort(cfg.Bind))
-	if err != nil {
-		return nil, err
-	}
-	p := &Portable{main: main, is4: cfg.Bind.Addr().Is4(), conns: []*net.UDPConn{main}, plan: planner{groups: cfg.Groups}, loss: cfg.Loss}
+	p := &Portable{is4: cfg.Bind.Addr().Is4(), loss: cfg.Loss}
 	p.stats.path.Store(uint32(PathSingle))
-	_ = main.SetWriteDeadline(time.Now().Add(portableSendWait))
-	p.local = main.LocalAddr().(*net.UDPAddr).AddrPort()
-	for _, a := range cfg.Also {
-		c, err := net.ListenUDP(network, net.UDPAddrFromAddrPort(a))
-		if err != nil {
-			p.Close()
-			return nil, err
-		}
-		_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
-		p.conns = append(p.conns, c)
-	}
-	p.source.listed = cfg.Listed
-	if cfg.AddIPv6 {
-		c, err := net.ListenUDP("udp6", net.UDPAddrFromAddrPort(anyIPv6(p.local.Port())))
-		if err == nil {
-			_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
-			p.ipv6 = c
-			p.conns = append(p.conns, c)
-		}
-	}
-	if p.homes, err = newHomes(cfg); err != nil {
-		p.Close()
-		return nil, err
-	}
-	if err := p.join(cfg); err != nil {
+	if err := p.open(cfg, network); err != nil {
 		p.Close()
 		return nil, err
 	}
@@ -89,22 +61,34 @@ func OpenPortable(cfg Config) (*Portable, error) {
 	return p, nil
 }
 
-// join makes the groups' datagrams arrive, and says how ours leave.
-func (p *Portable) join(cfg Config) error {
-	if len(cfg.Groups) == 0 {
-		return nil
-	}
-	ifi, err := multicastInterface(cfg)
-	if err != nil {
+func (p *Portable) open(cfg Config, network string) (err error) {
+	if p.main, err = p.listen(network, cfg.Bind); err != nil {
 		return err
 	}
-	for _, g := range cfg.Groups {
-		if err := p.group(cfg, g, ifi); err != nil {
-			p.stats.groupError(err)
-			p.plan.without(g.Addr)
+	p.local = p.main.LocalAddr().(*net.UDPAddr).AddrPort()
+	for _, a := range cfg.Also {
+		if _, err = p.listen(network, a); err != nil {
+			return err
 		}
 	}
-	return nil
+	p.source.listed = cfg.Listed
+	if cfg.AddIPv6 {
+		p.ipv6, _ = p.listen("udp6", anyIPv6(p.local.Port())) // see Config.AddIPv6
+	}
+	if p.homes, err = newHomes(cfg); err != nil {
+		return err
+	}
+	return p.plan.join(cfg, &p.stats, p.group)
+}
+
+// listen adds a socket.
+func (p *Portable) listen(network string, a netip.AddrPort) (*net.UDPConn, error) {
+	c, err := net.ListenUDP(network, net.UDPAddrFromAddrPort(a))
+	if err == nil {
+		_ = c.SetWriteDeadline(time.Now().Add(portableSendWait))
+		p.conns = append(p.conns, c)
+	}
+	return c, err
 }
 
 // group makes the datagrams of a group arrive, and says how ours leave.
@@ -150,10 +134,7 @@ func (p *Portable) group(cfg Config, g Group, ifi *net.Interface) (err error) {
 			p.conns = append(p.conns, c)
 		}
 	default:
-		var c *net.UDPConn
-		if c, err = net.ListenUDP("udp4", addr); err == nil {
-			p.conns = append(p.conns, c)
-		}
+		_, err = p.listen("udp4", g.Addr)
 	}
 	if err != nil {
 		return fmt.Errorf("join group %v: %w", g.Addr, err)
@@ -198,9 +179,6 @@ func multicastInterface(cfg Config) (*net.Interface, error) {
 
 // Send implements Conn. Sends that must stay Whole are left out.
 func (p *Portable) Send(sends []packet.Send) {
-	if len(sends) == 0 {
-		return
-	}
 	waits := portableSendWaits
 	for i := range sends {
 		s := &sends[i]

@@ -5,6 +5,7 @@ package transport
 import (
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"os"
 	"strconv"
@@ -13,7 +14,11 @@ import (
 )
 
 // group makes the datagrams of a group arrive, and says how ours leave.
-func (b *Batch) group(cfg Config, g Group, index int) error {
+func (b *Batch) group(cfg Config, g Group, ifi *net.Interface) error {
+	index, first := 0, len(b.fds)
+	if ifi != nil {
+		index = ifi.Index
+	}
 	if err := b.prepareSend(cfg, g, index); err != nil {
 		return fmt.Errorf("prepare to send to group %v: %w", g.Addr, err)
 	}
@@ -23,11 +28,13 @@ func (b *Batch) group(cfg Config, g Group, index int) error {
 	fd := b.fds[0]
 	if !cfg.joinsOnMain(g, b.local) {
 		if err := b.socket(cfg, scoped(g.Addr, index), true); err != nil {
+			b.closeFrom(first)
 			return listenError(g.Addr, err)
 		}
 		fd = b.fds[len(b.fds)-1]
 	}
 	if err := join(fd, g.Addr.Addr(), index); err != nil {
+		b.closeFrom(first)
 		return fmt.Errorf("join group %v: %w", g.Addr, err)
 	}
 	return nil

@@ -21,6 +21,7 @@
 package transport
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -180,12 +181,7 @@ func anyIPv6(port uint16) netip.AddrPort { return netip.AddrPortFrom(netip.IPv6U
 func isIPv6(a netip.Addr) bool { return a.Is6() && !a.Is4In6() }
 
 // WantedBuffer returns the size in bytes that the transport requests for each receive buffer.
-func (c Config) WantedBuffer() int {
-	if c.BufferBytes == 0 {
-		return DefaultBufferBytes
-	}
-	return c.BufferBytes
-}
+func (c Config) WantedBuffer() int { return cmp.Or(c.BufferBytes, DefaultBufferBytes) }
 
 // multicastTTL keeps a multicast datagram on its own network.
 const multicastTTL = 1
@@ -200,7 +196,7 @@ func (c Config) joinsOnMain(g Group, local netip.AddrPort) bool {
 type Stats struct {
 	DatagramsIn, DatagramsOut atomic.Uint64
 	BytesIn, BytesOut         atomic.Uint64
-	// ReceiveCalls and SendCalls are system calls (for Mem: operations), so DatagramsIn/ReceiveCalls is the batch.
+	// ReceiveCalls and SendCalls are system calls, so DatagramsIn/ReceiveCalls is the batch.
 	ReceiveCalls, SendCalls atomic.Uint64
 	// GroupSends is how many datagrams went to a group address in place of several unicasts.
 	GroupSends atomic.Uint64
@@ -208,8 +204,8 @@ type Stats struct {
 	// RunDatagramsIn count the same for received ones. RunsRefused counts runs that the kernel refused, whose datagrams
 	// were then sent one by one.
 	RunsOut, RunDatagramsOut, RunsIn, RunDatagramsIn, RunsRefused atomic.Uint64
-	// DropsFull counts datagrams not sent for lack of buffer space (for Mem: the receiver's). DropsError counts those
-	// that the kernel refused for another reason, and DropsTruncated received ones longer than MaxDatagram.
+	// DropsFull counts datagrams not sent for lack of buffer space. DropsError counts those that the kernel refused for
+	// another reason, and DropsTruncated received ones longer than MaxDatagram.
 	// DropsInjected counts those of DatagramsIn that Config.Loss dropped. A datagram that must stay Whole and is too
 	// long for its path is in no counter: the refusal is its result.
 	DropsFull, DropsError, DropsTruncated, DropsInjected atomic.Uint64
@@ -226,29 +222,19 @@ type Stats struct {
 }
 
 // GroupError is why a group of the configuration cannot be used, so that each member gets a copy; nil if all can.
-func (s *Stats) GroupError() error {
-	if e := s.group.Load(); e != nil {
-		return *e
-	}
-	return nil
-}
-
-func (s *Stats) groupError(err error) { s.group.Store(&err) }
+func (s *Stats) GroupError() error { return loadError(&s.group) }
 
 // Path is the one in use, never PathAuto once the transport is open.
 func (s *Stats) Path() Path { return Path(s.path.Load()) }
 
 // LastRefusal is the most recent reason for a RunsRefused, or nil.
-func (s *Stats) LastRefusal() error {
-	if e := s.lastRefusal.Load(); e != nil {
-		return *e
-	}
-	return nil
-}
+func (s *Stats) LastRefusal() error { return loadError(&s.lastRefusal) }
 
 // LastError is the most recent reason for a DropsError, or nil.
-func (s *Stats) LastError() error {
-	if e := s.lastError.Load(); e != nil {
+func (s *Stats) LastError() error { return loadError(&s.lastError) }
+
+func loadError(p *atomic.Pointer[error]) error {
+	if e := p.Load(); e != nil {
 		return *e
 	}
 	return nil
@@ -310,17 +296,11 @@ func newHomes(c Config) (*homes, error) {
 	if err != nil {
 		return nil, fmt.Errorf("find the networks of %v and %v: %w", c.Bind, c.Also, err)
 	}
-	var local []netip.Prefix
-	for _, a := range list {
-		if p, err := netip.ParsePrefix(a.String()); err == nil {
-			local = append(local, netip.PrefixFrom(p.Addr().Unmap(), p.Bits()))
-		}
-	}
 	h := &homes{known: map[netip.Addr]int{}}
-	for _, b := range append([]netip.AddrPort{c.Bind}, c.Also...) {
+	for _, b := range c.Addrs() {
 		var network netip.Prefix
-		for _, p := range local {
-			if p.Addr() == b.Addr().WithZone("") {
+		for _, a := range list {
+			if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr() == b.Addr().WithZone("") {
 				network = p.Masked()
 			}
 		}
@@ -355,9 +335,23 @@ type planner struct {
 	nGroup int // how many of answer are groups
 }
 
-// without forgets a group.
-func (p *planner) without(addr netip.AddrPort) {
-	p.groups = slices.DeleteFunc(slices.Clone(p.groups), func(g Group) bool { return g.Addr == addr })
+// join calls prepare for each group of cfg, and uses those that the system accepts. The interface may be nil.
+func (p *planner) join(cfg Config, stats *Stats, prepare func(Config, Group, *net.Interface) error) error {
+	if len(cfg.Groups) == 0 {
+		return nil
+	}
+	ifi, err := multicastInterface(cfg)
+	if err != nil {
+		return err
+	}
+	for _, g := range cfg.Groups {
+		if err := prepare(cfg, g, ifi); err != nil {
+			stats.group.Store(&err)
+		} else {
+			p.groups = append(p.groups, g)
+		}
+	}
+	return nil
 }
 
 // destinations returns the addresses for s. A group replaces its members if it reaches at least two of them; for one,

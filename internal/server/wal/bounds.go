@@ -38,11 +38,7 @@ func (l *Log) Stop() error {
 }
 
 func (l *Log) writeBounds(b bounds) error {
-	var body []byte
-	for _, v := range [...]uint64{l.id, b.segment, b.record, b.marker} {
-		body = binary.BigEndian.AppendUint64(body, v)
-	}
-	return l.replace(boundsFile, seal(boundsLine, body))
+	return l.replace(boundsFile, seal(boundsLine, appendWords(nil, l.id, b.segment, b.record, b.marker)))
 }
 
 func parseBounds(file []byte) (daemon uint64, b bounds, err error) {

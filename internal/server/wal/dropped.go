@@ -72,7 +72,7 @@ func (d Dropped) encode() []byte {
 	if d.Tail {
 		b[len(itemMark)] = 1
 	}
-	b = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, uint64(d.Epoch)), uint64(d.Position))
+	b = appendWords(b, uint64(d.Epoch), uint64(d.Position))
 	b = append(binary.BigEndian.AppendUint32(b, uint32(len(d.Bytes))), d.Bytes...)
 	return binary.BigEndian.AppendUint32(b, sum(b))
 }

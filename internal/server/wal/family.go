@@ -25,9 +25,7 @@ func (l *Log) writeFamily(link familyLink) error {
 	if link.family == 0 || link == l.family {
 		return nil
 	}
-	body := binary.BigEndian.AppendUint64(nil, uint64(link.epoch))
-	body = binary.BigEndian.AppendUint64(body, uint64(link.family))
-	err := l.replace(familyFile, seal(familyLine, body))
+	err := l.replace(familyFile, seal(familyLine, appendWords(nil, uint64(link.epoch), uint64(link.family))))
 	l.written.remove(familyFile) // its damage loses no data, and the first write after a start repairs it
 	if err == nil {
 		l.family = link

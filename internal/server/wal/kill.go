@@ -123,7 +123,7 @@ func endsWithPage(segment []byte, from, to int, marker, number uint64) bool {
 	}
 	tail := segment[from:end]
 	if len(tail) < recordHeaderBytes {
-		start := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, marker), number)
+		start := appendWords(nil, marker, number)
 		return bytes.HasPrefix(start, tail) || bytes.HasPrefix(tail, start)
 	}
 	h, intact := parseHead(tail, marker)

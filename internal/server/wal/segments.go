@@ -31,7 +31,7 @@ const (
 func (l *Log) writeSegments() error {
 	var body []byte
 	for _, s := range l.segments {
-		body = binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(body, s.first), s.marker)
+		body = appendWords(body, s.first, s.marker)
 	}
 	if err := l.replace(segmentsFile, seal(segmentsLine, body)); err != nil {
 		return err

@@ -39,10 +39,7 @@ func (l *Log) Snapshot(epoch update.Epoch, s *replica.Snapshot) error {
 	p := snapshotID{epoch, s.At}
 	defer l.attempts.add(p)
 	list := s.List.Append(nil)
-	b := binary.BigEndian.AppendUint64([]byte(snapshotLine), l.id)
-	for _, v := range [...]uint64{uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length)} {
-		b = binary.BigEndian.AppendUint64(b, v)
-	}
+	b := appendWords([]byte(snapshotLine), l.id, uint64(epoch), uint64(s.At), uint64(len(list)), uint64(s.Length))
 	_, check := measure(castagnoli, s.State)
 	b = binary.BigEndian.AppendUint32(b, check)
 	b = append(b, list...)

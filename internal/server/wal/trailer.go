@@ -20,8 +20,7 @@ func (l *Log) trailerOf(c *replica.Change) []byte {
 		return nil
 	}
 	b := binary.BigEndian.AppendUint32(l.trailer[:0], trailerMark)
-	b = binary.BigEndian.AppendUint64(b, c.UsedAt)
-	b = binary.BigEndian.AppendUint64(b, uint64(c.Resisted))
+	b = appendWords(b, c.UsedAt, uint64(c.Resisted))
 	if c.Aside {
 		b = append(b, 1)
 	}
