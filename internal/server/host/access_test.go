@@ -257,8 +257,7 @@ AccessRules {
 		root, err := dial(t, "unix:"+s.unix, client.WithName("root"))
 		must(err)
 		must(root.Multicast(ctx, client.Agreed, 6, []byte("all stand"), "news"))
-		ev, err := bob.Next(ctx)
-		must(err)
+		ev := next[client.Event](t, bob)
 		if m, ok := ev.(*client.Message); !ok || string(m.Data) != "all stand" {
 			t.Errorf("bob got %v", ev)
 		}

@@ -131,6 +131,9 @@ func TestDamagedData(t *testing.T) {
 				if why := k.host.DataDamage(); !strings.Contains(why, "log-0") || k.status().Commits {
 					t.Fatalf("start %d: the damage is %q", i, why)
 				}
+				if i == 0 {
+					k.recorded("start", "start", "damage")
+				}
 				if i%2 == 0 {
 					k.crash()
 				}
@@ -190,6 +193,7 @@ func TestUnconfirmedTail(t *testing.T) {
 				k.host.Close()
 			}
 			k.run(durability)
+			k.recorded("start", "start", "loss", "start", "loss", "start")
 			if len(k.host.DataNotices()) > 0 || len(k.files("data.unconfirmed-*")) != 1 {
 				t.Errorf("the notices are %v, the files %v", k.host.DataNotices(), k.files("*"))
 			}
@@ -231,6 +235,7 @@ func TestRepairOfLostDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	k.logged(wholeLine, 1)
+	k.recorded("start", "damage", "repair")
 	k.crash()
 	if n := k.stored(); n < committed {
 		t.Errorf("%d of %d entries are on disk", n, committed)
@@ -313,18 +318,9 @@ func TestRingNumberLostBesideUnreadLog(t *testing.T) {
 	}
 }
 
-// TestUnusableFiles: a file that is newer or unreadable stops the start, and is not called damaged.
-func TestUnusableFiles(t *testing.T) {
-	k, _ := filled(t, "disk", 0)
-	k.host.Close()
-	k.edit(statedir.IDFile, func([]byte) []byte { return []byte("evensong daemon 2 another form\n") })
-	if err := k.start("disk"); err == nil || !strings.Contains(err.Error(), "use that release") {
-		t.Error(err)
-	}
-	if b, _ := os.ReadFile(filepath.Join(k.dir, statedir.IDFile)); !strings.Contains(string(b), "another form") {
-		t.Errorf("the file has %q", b)
-	}
-	k = &keeper{t: t, dir: t.TempDir(), editDisk: func(c *disk.Config) { c.Files = forbidden{c.Files} }}
+// TestForbiddenFiles: a file that the daemon may not read stops the start, and is not called damaged.
+func TestForbiddenFiles(t *testing.T) {
+	k := &keeper{t: t, dir: t.TempDir(), editDisk: func(c *disk.Config) { c.Files = forbidden{c.Files} }}
 	err := k.start("disk")
 	if err == nil || strings.Contains(err.Error(), "damaged") || !strings.Contains(err.Error(), "to the user of the daemon") {
 		t.Error(err)
@@ -363,6 +359,9 @@ func TestThreeAnswers(t *testing.T) {
 				t.Errorf("%s, %s: the start has changed the file", pattern, answer)
 			}
 			said = strings.ReplaceAll(said, k.dir, "")
+			if answer == "newer" && !strings.Contains(said, "newer release; use that release") {
+				t.Errorf("%s: no advice in %s", pattern, said)
+			}
 			for _, word := range []string{"cannot read", "damaged", "newer"} {
 				if strings.Contains(said, word) != (word == answer) || (err == nil) != (answer == "damaged") {
 					t.Errorf("%s, %s: %s", pattern, answer, said)

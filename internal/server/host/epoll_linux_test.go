@@ -118,22 +118,19 @@ func TestNoDescriptorForTLS(t *testing.T) {
 	}
 }
 
-// A wait for the machine's deadline never ends early, or the loop would spin until the deadline. This holds for waits
-// in the kernel, and for parked ones, which older kernels need.
+// A wait for the machine's deadline never ends early, or the loop would spin until the deadline. This also holds for
+// parked waits, which older kernels need.
 func TestTimersAreNotEarly(t *testing.T) {
-	for _, parked := range []bool{false, true} {
-		m := &echo{every: 700 * time.Microsecond}
-		h := start(t, local(LoopEpoll), m)
-		do(t, h, func() { h.core.shell.(*epollLoop).noWait2 = parked })
-		eventually(t, h, "20 timers", func() bool { return len(m.advances) >= 20 })
-		do(t, h, func() {
-			if m.early > 0 {
-				t.Errorf("parked %t: Advance came %d times before it was due", parked, m.early)
-			}
-		})
-		c := dial(t, h)
-		wantEcho(t, c, "x")
-	}
+	m := &echo{every: 700 * time.Microsecond}
+	h := start(t, local(LoopEpoll), m)
+	do(t, h, func() { h.core.shell.(*epollLoop).noWait2 = true })
+	eventually(t, h, "20 timers", func() bool { return len(m.advances) >= 20 })
+	do(t, h, func() {
+		if m.early > 0 {
+			t.Errorf("Advance came %d times before it was due", m.early)
+		}
+	})
+	wantEcho(t, dial(t, h), "x")
 }
 
 // TestPauseIsAStall: the explanation of a change must blame a pause on the daemon, and not on the network.

@@ -5,8 +5,6 @@ package host
 import (
 	"encoding/json"
 	"slices"
-	"testing"
-	"time"
 
 	"evensong/internal/admin/history"
 	"evensong/internal/testing/testwait"
@@ -33,35 +31,4 @@ func (k *keeper) recorded(want ...string) {
 		}
 		return slices.Equal(got, want)
 	}, "the events ", want, "; got ", &got)
-}
-
-func TestHistoryOfData(t *testing.T) {
-	t.Run("damage while the daemon runs", func(t *testing.T) {
-		k, _ := filled(t, "disk", time.Millisecond)
-		k.edit("data/log-*", removed)
-		k.recorded("start", "damage", "repair")
-	})
-	t.Run("damage before a start", func(t *testing.T) {
-		k, _ := filled(t, "disk", 0)
-		k.host.Close()
-		k.edit("data/log-*", flipped)
-		k.run("disk")
-		k.recorded("start", "start", "damage")
-	})
-	t.Run("loss until it is acknowledged", func(t *testing.T) {
-		k, _ := filled(t, "disk", 0)
-		k.crash()
-		k.edit("data/log-*", shortened)
-		k.run("disk")
-		k.confirmed()
-		k.recorded("start", "start", "loss")
-		k.host.Close()
-		k.run("disk")
-		if _, err := k.host.AcknowledgeData(); err != nil {
-			t.Fatal(err)
-		}
-		k.host.Close()
-		k.run("disk")
-		k.recorded("start", "start", "loss", "start", "loss", "start")
-	})
 }

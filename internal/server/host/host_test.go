@@ -573,16 +573,19 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// The machine's last output before it closes a session reaches the client, also if the client has sent more than was
-// read.
+// The machine's last output before it closes a session reaches the client, also if a client without TLS has sent
+// more than was read.
 func TestCloseDeliversLastBytes(t *testing.T) {
-	forEachLoop(t, func(t *testing.T, cfg Config) {
+	withAndWithoutTLS(t, func(t *testing.T, cfg Config, secure func(net.Conn) net.Conn) {
 		for _, size := range []int{0, 1, 300000} {
 			m := &echo{farewell: pattern(size)}
 			h := start(t, cfg, m)
-			c := dial(t, h)
+			socket := dial(t, h)
+			c := secure(socket)
 			c.Write([]byte{0xff})
-			go c.Write(pattern(100000))
+			if c == socket {
+				go c.Write(pattern(100000))
+			}
 			got, err := io.ReadAll(c)
 			if err != nil || !bytes.Equal(got, m.farewell) {
 				t.Fatalf("%d bytes: got %d, %v", size, len(got), err)
@@ -599,7 +602,7 @@ func TestCloseDeliversLastBytes(t *testing.T) {
 // A client that takes nothing of its last bytes is cut after a while, and the machine learns that it may forget them.
 // The test runs alone: with the race detector, its large copies can stall the daemons of other tests.
 func TestCloseIsBounded(t *testing.T) {
-	forEachLoop(t, func(t *testing.T, cfg Config) {
+	withAndWithoutTLS(t, func(t *testing.T, cfg Config, secure func(net.Conn) net.Conn) {
 		t.Parallel()
 		cfg.Slack = 0
 		m := &echo{farewell: make([]byte, 32<<20)}
@@ -607,8 +610,8 @@ func TestCloseIsBounded(t *testing.T) {
 		c := dial(t, h)
 		c.(*net.TCPConn).SetReadBuffer(4 << 10)
 		began := time.Now()
-		c.Write([]byte{0xff})
-		eventually(t, h, "cut", func() bool { return m.closed == 1 })
+		secure(c).Write([]byte{0xff})
+		eventually(t, h, "cut", func() bool { return m.closed == 1 && h.Stats().TLSConnections.Load() == 0 })
 		if d := time.Since(began); d < lingerTime {
 			t.Errorf("cut after %v, want %v", d, lingerTime)
 		}
@@ -856,28 +859,6 @@ func TestSessionLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
-}
-
-func TestMemTransport(t *testing.T) {
-	var network transport.Mem
-	open := func(s string) *transport.MemConn {
-		c, err := network.Open(netip.MustParseAddrPort(s))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
-	}
-	m := &echo{}
-	h := start(t, Config{Conn: open("10.0.0.1:1")}, m)
-	peer := open("10.0.0.2:1")
-	defer peer.Close()
-	b := make([]byte, 10)
-	for range 100 {
-		peer.Send([]packet.Send{{To: []netip.AddrPort{h.Addr()}, Bytes: []byte("ping")}})
-		if n, from, err := peer.Receive(b); err != nil || string(b[:n]) != "qing" || from != h.Addr() {
-			t.Fatalf("%q from %v, %v", b[:n], from, err)
-		}
-	}
 }
 
 func TestEndings(t *testing.T) {

@@ -4,7 +4,6 @@ package host_test
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -95,10 +94,7 @@ func TestRooms(t *testing.T) {
 
 // numberedBody returns message i of client k. No part of it repeats, or occurs in another message.
 func numberedBody(k, i, size int) []byte {
-	r := rand.NewPCG(uint64(k), uint64(i))
-	b := make([]byte, 0, size)
-	for len(b) < size {
-		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
-	}
+	b := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{byte(k), byte(i)}).Read(b) // never fails
 	return b
 }

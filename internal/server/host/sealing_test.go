@@ -63,11 +63,7 @@ func exchange(t *testing.T, cs []*client.Conn, round string) {
 	for k, c := range cs {
 		var got []string
 		for len(got) < each*len(cs) {
-			ev, err := c.Next(testwait.Context(t))
-			if err != nil {
-				t.Fatal(err)
-			}
-			switch ev := ev.(type) {
+			switch ev := next[client.Event](t, c).(type) {
 			case *client.Message:
 				got = append(got, string(ev.Data))
 			case *client.View:

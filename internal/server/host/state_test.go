@@ -97,16 +97,6 @@ func TestStateDirectoryMade(t *testing.T) {
 	}
 }
 
-func TestNewerRingFileStopsStart(t *testing.T) {
-	dir := t.TempDir()
-	newer := []byte("evensong ring 2 5 crc32c 00000000\n")
-	testtext.WriteFile(t, filepath.Join(dir, statedir.RingFile), newer)
-	_, err := Start(Config{Transport: local(LoopAuto).Transport, StateDir: dir}, buildEcho)
-	if err == nil || strings.Contains(err.Error(), "is damaged") || !strings.Contains(err.Error(), "newer release") {
-		t.Errorf("start over a newer file: %v", err)
-	}
-}
-
 // ringFileWith returns the content of a ring file with this number.
 func ringFileWith(t *testing.T, seq uint64) []byte {
 	t.Helper()

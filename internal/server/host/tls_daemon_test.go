@@ -44,10 +44,7 @@ func TestTLSOfARealDaemon(t *testing.T) {
 				if err := c.Join(t.Context(), "vault"); err != nil {
 					t.Fatal(err)
 				}
-				ev, err := c.Next(testwait.Context(t))
-				if err != nil {
-					t.Fatal(err)
-				}
+				ev := next[client.Event](t, c)
 				if _, in := ev.(*client.View); in != (who == "alice") {
 					t.Errorf("%s got %v", who, ev)
 				}

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"evensong/internal/testing/testcert"
-	"evensong/internal/testing/testport"
 	"evensong/internal/testing/testwait"
 )
 
@@ -31,33 +30,16 @@ func forEachTLS(t *testing.T, f func(t *testing.T, cfg Config, client *tls.Confi
 	})
 }
 
-// TestTLSAlertInTheClear: a client that refuses the certificate before it has keys, such as OpenSSL, sends an
-// unencrypted alert. The log explains it.
-func TestTLSAlertInTheClear(t *testing.T) {
-	config := &tls.Config{Certificates: []tls.Certificate{testcert.New(t).Sign(nil).TLS}}
-	l := testport.Listen(t)
-	theirs, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer theirs.Close()
-	ours, err := l.Accept()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer ours.Close()
-	done := make(chan error, 1)
-	go func() { done <- tls.Server(ours, config).Handshake() }()
-	refusing := tls.Client(&clearAlert{Conn: theirs}, &tls.Config{ServerName: "localhost", RootCAs: x509.NewCertPool()})
-	if err := refusing.Handshake(); err == nil {
-		t.Fatal("the client accepts the certificate")
-	}
-	if text := handshakeText(<-done); !strings.Contains(text, "reject TLSCertificate") {
-		t.Error(text)
-	}
+// withAndWithoutTLS runs a test with each loop. secure puts TLS on a client's connection, or does not.
+func withAndWithoutTLS(t *testing.T, f func(t *testing.T, cfg Config, secure func(net.Conn) net.Conn)) {
+	forEachLoop(t, func(t *testing.T, cfg Config) { f(t, cfg, func(c net.Conn) net.Conn { return c }) })
+	forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
+		f(t, cfg, func(c net.Conn) net.Conn { return tls.Client(c, config) })
+	})
 }
 
-// clearAlert replaces all output of a client after its hello by an unencrypted alert.
+// clearAlert replaces all output of a client after its hello by an unencrypted alert. OpenSSL sends one if it refuses
+// the certificate before it has keys.
 type clearAlert struct {
 	net.Conn
 	said int // writes
@@ -163,6 +145,8 @@ func TestTLSBadClients(t *testing.T) {
 			{"zeros", func(c net.Conn) { c.Write(append([]byte{recordHandshake, 3, 1, 0, 200}, make([]byte, 200)...)) }, "unexpected handshake message"},
 			{"gone", func(c net.Conn) { c.Write([]byte{recordHandshake}); c.(*net.TCPConn).CloseWrite() }, "the client closed the connection"},
 			{"does not trust us", func(c net.Conn) { tls.Client(c, untrusting).Handshake() }, "bad certificate"},
+			{"alert in the clear", func(c net.Conn) { _ = tls.Client(&clearAlert{Conn: c}, untrusting).Handshake() },
+				"reject TLSCertificate"},
 			{"TLS 1.2", func(c net.Conn) { tls.Client(c, old).Handshake() }, "clients need TLS 1.3"},
 			{"certificate of another authority", func(c net.Conn) {
 				k := tls.Client(c, stranger)
@@ -266,39 +250,6 @@ func TestTLSBackPressure(t *testing.T) {
 		if err := <-sent; err != nil {
 			t.Error(err)
 		}
-	})
-}
-
-// The machine's last output before it closes a session reaches the client, and then the end of the TLS stream.
-func TestTLSCloseDeliversLastBytes(t *testing.T) {
-	forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
-		for _, size := range []int{0, 1, 300000} {
-			m := &echo{farewell: pattern(size)}
-			h := start(t, cfg, m)
-			c := dialTLS(t, h, config)
-			c.Write([]byte{0xff})
-			got, err := io.ReadAll(c)
-			if err != nil || !bytes.Equal(got, m.farewell) {
-				t.Fatalf("%d bytes: got %d, %v", size, len(got), err)
-			}
-			c.Close()
-			eventually(t, h, "connection gone", func() bool { return h.Stats().Closing.Load() == 0 && h.Stats().Sessions.Load() == 0 })
-		}
-	})
-}
-
-// A client that takes nothing of its last bytes is cut, and so is the TLS before it.
-// The test runs alone: with the race detector, its large copies can stall the daemons of other tests.
-func TestTLSCloseIsBounded(t *testing.T) {
-	forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
-		t.Parallel()
-		cfg.Slack = 0
-		m := &echo{farewell: make([]byte, 32<<20)}
-		h := start(t, cfg, m)
-		c := dialTLS(t, h, config)
-		c.NetConn().(*net.TCPConn).SetReadBuffer(4 << 10)
-		c.Write([]byte{0xff})
-		eventually(t, h, "cut", func() bool { return m.closed == 1 && h.Stats().TLSConnections.Load() == 0 })
 	})
 }
 
@@ -445,16 +396,16 @@ func TestTLSManyShortConnections(t *testing.T) {
 // A certificate that was not verified gives no name, even if a program lets clients send one. Anyone can create a
 // certificate with any name.
 func TestTLSUnverifiedNames(t *testing.T) {
-	ca := testcert.New(t)
-	server, mallory := ca.Sign(nil), testcert.New(t).Named("alice")
+	mallory := testcert.New(t).Named("alice")
 	for _, auth := range []tls.ClientAuthType{tls.RequestClientCert, tls.RequireAnyClientCert} {
-		forEachLoop(t, func(t *testing.T, cfg Config) {
-			cfg.TLS = &tls.Config{Certificates: []tls.Certificate{server.TLS}, ClientCAs: ca.Pool, ClientAuth: auth}
+		forEachTLS(t, func(t *testing.T, cfg Config, config *tls.Config) {
+			cfg.TLS.ClientAuth = auth
+			config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+				return &mallory.TLS, nil
+			}
 			m := &echo{}
 			h := start(t, cfg, m)
-			c := dialTLS(t, h, &tls.Config{RootCAs: ca.Pool, ServerName: "localhost",
-				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &mallory.TLS, nil }})
-			wantEcho(t, c, "x")
+			wantEcho(t, dialTLS(t, h, config), "x")
 			do(t, h, func() {
 				if want := []string{""}; !slices.Equal(m.certs, want) {
 					t.Errorf("%v: names %q, want %q", auth, m.certs, want)
@@ -466,14 +417,11 @@ func TestTLSUnverifiedNames(t *testing.T) {
 
 // A TLS configuration for one client has the same bounds as the program's general one.
 func TestTLSChosenForAClient(t *testing.T) {
-	ca := testcert.New(t)
-	server := ca.Sign(nil)
-	forEachLoop(t, func(t *testing.T, cfg Config) {
-		chosen := &tls.Config{Certificates: []tls.Certificate{server.TLS}}
+	forEachTLS(t, func(t *testing.T, cfg Config, client *tls.Config) {
+		chosen := cfg.TLS
 		cfg.TLS = &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return chosen, nil }}
 		m := &echo{}
 		h := start(t, cfg, m)
-		client := &tls.Config{RootCAs: ca.Pool, ServerName: "localhost"}
 		c := dialTLS(t, h, client)
 		wantEcho(t, c, "x")
 		old := client.Clone()
