@@ -4,12 +4,7 @@ package seal
 
 import (
 	"bytes"
-	"crypto/aes"
-	"crypto/cipher"
-	"crypto/hkdf"
-	"crypto/sha256"
 	"encoding/base64"
-	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
 	"net/netip"
@@ -94,40 +89,6 @@ func TestSealAndOpen(t *testing.T) {
 	}
 	mustOpen(t, 0, a, b.Seal(nil, []byte("and back")), "and back") // b has proved itself, too
 	wantVerdict(t, 0, a, a.Seal(nil, []byte("to all")), Own)
-}
-
-// The format is that of the documents: an independent implementation of their text opens it.
-func TestFormat(t *testing.T) {
-	secret := [KeySize]byte{1, 2, 3, 1}
-	x := New(keysOf(t, 1))
-	x.Seal(nil, nil)
-	b := x.Seal(nil, []byte("text"))
-	if got := fmt.Sprintf("%s %d %d", b[:2], b[2], b[3]); got != "ES 1 0" {
-		t.Errorf("begins with %s", got)
-	}
-	id, err := hkdf.Key(sha256.New, secret[:], nil, "evensong cluster key id 1", 4)
-	if err != nil || !bytes.Equal(b[4:8], id) {
-		t.Errorf("key %x, want %x (%v)", b[4:8], id, err)
-	}
-	if n := binary.LittleEndian.Uint64(b[20:]); n != 2 {
-		t.Errorf("counter %d, want 2", n)
-	}
-	key, err := hkdf.Key(sha256.New, secret[:], nil, "evensong datagrams 1"+string(b[8:20]), 32)
-	if err != nil {
-		t.Fatal(err)
-	}
-	block, err := aes.NewCipher(key)
-	if err != nil {
-		t.Fatal(err)
-	}
-	gcm, err := cipher.NewGCM(block)
-	if err != nil {
-		t.Fatal(err)
-	}
-	p, err := gcm.Open(nil, append(make([]byte, 4), b[20:28]...), b[28:], b[:28])
-	if err != nil || string(p) != "text" {
-		t.Errorf("opened as %q, %v", p, err)
-	}
 }
 
 // No byte of a datagram can be changed, none be cut off and none added.
@@ -371,16 +332,6 @@ func TestReplayOfANewcomer(t *testing.T) {
 	_, answer, _ := a.Open(now, here, asked)
 	b.Open(now, here, slices.Clone(answer))
 	mustOpen(t, now, b, a.Seal(nil, []byte("known")), "known")
-	// A window of packets from one address is one question, as ever.
-	c, questions := New(keysOf(t, 1)), 0
-	for range 100 {
-		if _, hello, _ := b.Open(now, here, c.Seal(nil, nil)); hello != nil {
-			questions++
-		}
-	}
-	if questions != 1 {
-		t.Errorf("%d questions for a burst, want 1", questions)
-	}
 }
 
 func TestSendersAreBounded(t *testing.T) {

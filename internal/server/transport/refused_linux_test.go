@@ -46,17 +46,9 @@ func TestRefused(t *testing.T) {
 			}
 		}
 		got := 0
-		for end := testwait.Deadline(); got < 3 && time.Now().Before(end); {
-			fds := []unix.PollFd{{Fd: int32(lives.FDs()[0]), Events: unix.POLLIN}}
-			_, _ = unix.Poll(fds, 100)
-			ds, err := lives.Receive(0)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got += len(ds)
-		}
-		if got != 3 {
-			t.Errorf("%s: %d datagrams arrived, want 3", addr, got)
-		}
+		testwait.Until(t, func() bool {
+			got += len(all(t, lives))
+			return got == 3
+		}, "three datagrams at ", addr)
 	}
 }

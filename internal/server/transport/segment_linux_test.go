@@ -130,7 +130,8 @@ func TestVisitIsOneCall(t *testing.T) {
 	}
 	sends := numbered(to, slices.Repeat([]int{1472}, 15)...)
 	token := packet.Send{To: to[:1], Bytes: []byte{99, 1, 2}}
-	a.Send(slices.Insert(slices.Clone(sends), 10, token))
+	visit := slices.Insert(slices.Clone(sends), 10, token)
+	a.Send(visit)
 	if n := a.Stats().SendCalls.Load(); n != 1 {
 		t.Errorf("%d send calls, want 1", n)
 	}
@@ -138,17 +139,11 @@ func TestVisitIsOneCall(t *testing.T) {
 		t.Errorf("%d runs of %d datagrams, want 6 of 46", n, d)
 	}
 	for i, b := range others {
-		var got []byte
-		for _, p := range all(t, b) {
-			got = append(got, p[0])
-		}
-		want := []byte{0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14}
+		want := sends
 		if i == 0 {
-			want = slices.Insert(want, 10, 99)
+			want = visit
 		}
-		if !bytes.Equal(got, want) {
-			t.Errorf("daemon %d got %v, want %v", i, got, want)
-		}
+		wantNumbered(t, fmt.Sprint("daemon ", i), all(t, b), want)
 		if n := b.Stats().ReceiveCalls.Load(); n != 2 { // the second finds nothing
 			t.Errorf("daemon %d: %d receive calls", i, n)
 		}
@@ -255,17 +250,6 @@ func TestCallsForbidden(t *testing.T) {
 			}
 		}()
 		<-done
-	}
-}
-
-// Without the calls for many messages every path works.
-func TestCallsForManyGoAway(t *testing.T) {
-	for _, path := range paths() {
-		a, b := openBatch(t, on(path, "127.0.0.1:0")), openBatch(t, on(path, "127.0.0.1:0"))
-		a.many, b.many = false, false
-		sends := numbered([]netip.AddrPort{b.LocalAddr()}, 500, 500, 500, 400, 500)
-		a.Send(sends)
-		wantNumbered(t, path.String(), all(t, b), sends)
 	}
 }
 

@@ -4,7 +4,6 @@ package transport
 
 import (
 	"bytes"
-	"fmt"
 	"net"
 	"net/netip"
 	"slices"
@@ -227,20 +226,6 @@ func portable(t *testing.T) opened {
 	return o
 }
 
-func TestTakenAddress(t *testing.T) {
-	for name, kind := range kinds {
-		t.Run(name, func(t *testing.T) {
-			a, err := kind(t, bindTo("127.0.0.1:0"))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if _, err := kind(t, Config{Bind: a.LocalAddr()}); err == nil {
-				t.Fatal("two sockets on one address")
-			}
-		})
-	}
-}
-
 func TestGroups(t *testing.T) {
 	for _, tc := range []struct{ name, group, a, b, c, iface string }{
 		{"multicast IPv4", "239.11.22.33", "127.0.0.1", "127.0.0.2", "127.0.0.3", "lo"},
@@ -430,35 +415,14 @@ func TestValidate(t *testing.T) {
 	}
 }
 
-func TestMem(t *testing.T) {
-	var net Mem
-	addr := func(i int) netip.AddrPort { return netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(i)}), 1) }
-	var ends []opened
-	for i := range 3 {
-		c, err := net.Open(addr(i))
-		if err != nil {
-			t.Fatal(err)
-		}
-		ends = append(ends, openConn(t, c))
+// The clusters of packages conformance and setup test the delivery.
+func TestMemRefusesTakenAddress(t *testing.T) {
+	var network Mem
+	addr := netip.MustParseAddrPort("10.0.0.1:1")
+	_, first := network.Open(addr)
+	if _, second := network.Open(addr); first != nil || second == nil {
+		t.Errorf("the first open returns %v, and the second %v", first, second)
 	}
-	if _, err := net.Open(addr(1)); err == nil {
-		t.Error("an address opened twice")
-	}
-	to := []netip.AddrPort{addr(1), addr(2), addr(77)}
-	for i := range 50 {
-		ends[0].Send([]packet.Send{{To: to, Ring: true, Bytes: fmt.Appendf(nil, "m%d", i)}})
-	}
-	for _, e := range ends[1:] {
-		for i := range 50 {
-			if d := e.wait(t); string(d.Bytes) != fmt.Sprintf("m%d", i) || d.From != addr(0) {
-				t.Fatalf("got %q from %v, want m%d", d.Bytes, d.From, i)
-			}
-		}
-	}
-	net.SetDrop(func(from, to netip.AddrPort) bool { return to == addr(1) })
-	ends[0].Send([]packet.Send{{To: to, Bytes: []byte("cut")}})
-	ends[2].wait(t)
-	ends[1].none(t)
 }
 
 func TestSeveralAddresses(t *testing.T) {

@@ -5,14 +5,12 @@ package wal
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"evensong/internal/proto/replica"
-	"evensong/internal/proto/update"
 	"evensong/internal/testing/testtext"
 )
 
@@ -26,10 +24,8 @@ func written(t testing.TB) (Folder, *state) {
 	defer l.Close()
 	l.limit = 250
 	s := &state{epoch: 5}
-	for i := range 11 {
-		s.log = append(s.log, fmt.Sprintf("\x00entry %d", i))
-		s.committed = update.Position(i)
-		must(t, l.Write(s.since(i)))
+	for range 11 {
+		s.grow(t, l)
 	}
 	return dir, s
 }
