@@ -37,18 +37,11 @@ func (b *build) extras(native, dir string) (extras []entry, err error) {
 	if _, err := output("", native, "man", filepath.Join(dir, "man")); err != nil {
 		return nil, err
 	}
-	pages, err := filepath.Glob(filepath.Join(dir, "man", "*", "*"))
+	pages, err := files(dir)
 	if err != nil {
 		return nil, err
 	}
-	for _, page := range pages {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			return nil, err
-		}
-		name, _ := filepath.Rel(dir, page)
-		extras = append(extras, entry{name: filepath.ToSlash(name), data: text, mode: 0o644})
-	}
+	extras = append(extras, pages...)
 	for _, name := range []string{"CHANGELOG.md", "LICENSE", "release/files/alerts.yml", "release/files/dashboard.json"} {
 		text, err := os.ReadFile(filepath.Join(b.source, name))
 		if err != nil {

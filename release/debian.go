@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"evensong/internal/admin/simui"
 )
 
 // maintainer is a placeholder: Debian requires a mail address, and the project has none.
@@ -41,7 +43,7 @@ func (b *build) debianPapers(name string) []entry {
 	changelog := fmt.Appendf(nil, "%s (%s) unstable; urgency=medium\n\n  * Build commit %.12s.\n\n -- %s  %s\n",
 		name, b.version, b.commit, maintainer, b.time.Format(time.RFC1123Z))
 	return []entry{
-		{name: "usr/share/doc/" + name + "/changelog.gz", data: compressed(changelog), mode: 0o644},
+		{name: "usr/share/doc/" + name + "/changelog.gz", data: simui.Compress(changelog), mode: 0o644},
 		{name: "usr/share/doc/" + name + "/copyright", data: []byte(copyright), mode: 0o644},
 		{name: "usr/share/lintian/overrides/" + name, data: []byte(overrides[name]), mode: 0o644},
 	}
@@ -100,5 +102,5 @@ func prepend(archive []byte, name, text string) ([]byte, error) {
 		return nil, err
 	}
 	err = w.Flush()
-	return compressed(append(out.Bytes(), old...)), err
+	return simui.Compress(append(out.Bytes(), old...)), err
 }

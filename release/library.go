@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"debug/elf"
 	"fmt"
 	"io/fs"
@@ -50,11 +49,7 @@ func (b *build) library(t target) error {
 	source := filepath.Join(b.source, "clients", "c")
 	// install returns the files that make installs with the given directory for libraries.
 	install := func(libraries string) ([]entry, error) {
-		dir, err := os.MkdirTemp("", "evensong-library-")
-		if err != nil {
-			return nil, err
-		}
-		defer os.RemoveAll(dir)
+		dir := filepath.Join(b.work, "install-"+t.arch+"-"+filepath.Base(libraries))
 		if _, err := output(source, "make", "install", "CC="+compiler, "CFLAGS=-O2", "LDFLAGS=-s -Wl,-z,relro,-z,now",
 			"PREFIX=/usr", "LIBDIR="+libraries, "DESTDIR="+dir); err != nil {
 			return nil, err
@@ -120,11 +115,7 @@ func (b *build) libraryArchive(t target, list, docs []entry) error {
 }
 
 func (b *build) libraryPackage(format string, t target, list []entry, depends string) error {
-	work, err := os.MkdirTemp("", "evensong-package-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(work)
+	work := filepath.Join(b.work, "libevensong-"+t.arch+"-"+format)
 	if format == "rpm" { // its tools look for symbols only in executable libraries
 		list[slices.IndexFunc(list, func(e entry) bool { return e.name == "usr/lib64/"+soname })].mode = 0o755
 	}
@@ -191,7 +182,7 @@ func newestLibc(path string) (version string, err error) {
 	}
 	for _, s := range symbols {
 		v, ok := strings.CutPrefix(s.Version, "GLIBC_")
-		if a, b := numbers(v), numbers(version); ok && slices.CompareFunc(a[:], b[:], cmp.Compare[int]) > 0 {
+		if a, b := numbers(v), numbers(version); ok && slices.Compare(a[:], b[:]) > 0 {
 			version = v
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"regexp"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -91,6 +90,7 @@ type build struct {
 	commit  string
 	time    time.Time // of the commit: every file in an archive has it
 	version string    // without v, as packages want it: 0.1.0 or 0.1.0~rc1
+	work    string    // temporary directory of the run
 	source  string    // directory with the files of the commit
 	out     string    // temporary directory for the files of the release
 	dist    string    // directory that gets them at the end
@@ -106,7 +106,7 @@ func prepare(work, dist, version string) (*build, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &build{source: filepath.Join(work, "source"), out: filepath.Join(work, "out")}
+	b := &build{work: work, source: filepath.Join(work, "source"), out: filepath.Join(work, "out")}
 	b.dist = cmp.Or(dist, filepath.Join(root, "dist"))
 	if err := b.read(root); err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func release(out, only, version string) error {
 	}
 	fmt.Printf("evensong %s, commit %s, %s\n", b.version, b.commit[:12], runtime.Version())
 
-	if err := b.simulator(work); err != nil {
+	if err := b.simulator(); err != nil {
 		return err
 	}
 	// The program itself writes its completions and man pages, so one is built for this machine.
@@ -176,28 +176,27 @@ func release(out, only, version string) error {
 }
 
 // simulator builds the simulator's page, which each program then contains.
-func (b *build) simulator(work string) (err error) {
+func (b *build) simulator() (err error) {
 	fmt.Println("building the simulator")
-	if b.page, err = simui.Build(context.Background(), filepath.Join(b.source, "internal", "admin", "simui"), work); err != nil {
+	b.page, err = simui.Build(context.Background(), filepath.Join(b.source, "internal", "admin", "simui"), b.work)
+	if err != nil {
 		return fmt.Errorf("simulator: %w", err)
 	}
 	return write(filepath.Join(b.source, filepath.FromSlash(simui.Released)), b.page, 0o644)
 }
 
 // read finds out what git knows of the commit.
-func (b *build) read(root string) (err error) {
-	if b.commit, err = output(root, "git", "rev-parse", "HEAD"); err != nil {
-		return err
-	}
-	seconds, err := output(root, "git", "show", "--no-patch", "--format=%ct", "HEAD")
+func (b *build) read(root string) error {
+	head, err := output(root, "git", "show", "--no-patch", "--format=%H %ct", "HEAD")
 	if err != nil {
 		return err
 	}
-	n, err := strconv.ParseInt(seconds, 10, 64)
+	var seconds int64
+	_, err = fmt.Sscan(head, &b.commit, &seconds)
 	if err != nil {
 		return err
 	}
-	b.time = time.Unix(n, 0).UTC()
+	b.time = time.Unix(seconds, 0).UTC()
 	if changes, err := output(root, "git", "status", "--porcelain"); err == nil && changes != "" {
 		fmt.Fprintln(os.Stderr, "release: changes that are not committed are left out")
 	}

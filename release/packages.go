@@ -3,8 +3,6 @@
 package main
 
 import (
-	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"fmt"
 	"io/fs"
@@ -14,6 +12,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"evensong/internal/admin/simui"
 )
 
 // imageUser is the user of the daemon in a root file system, which has no other. Images name it by this number.
@@ -67,11 +67,7 @@ type fileInfo struct {
 
 // packageOf writes one package of the daemon.
 func (b *build) packageOf(format string, t target, program string, extras []entry) error {
-	work, err := os.MkdirTemp("", "evensong-package-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(work)
+	work := filepath.Join(b.work, "evensong-"+t.arch+"-"+format)
 	ours := func(name string) string { return filepath.Join(b.source, "release", "files", name) }
 	contents := []content{
 		{program, "/usr/bin/evensong", "", fileInfo{0o755, b.time}},
@@ -85,14 +81,14 @@ func (b *build) packageOf(format string, t target, program string, extras []entr
 	for _, e := range extras {
 		switch parts := strings.Split(e.name, "/"); parts[0] {
 		case "CHANGELOG.md":
-			e.name, e.data = "usr/share/doc/evensong/NEWS.gz", compressed(e.data)
+			e.name, e.data = "usr/share/doc/evensong/NEWS.gz", simui.Compress(e.data)
 		case "LICENSE":
 			list = append(list, b.papers(format, "evensong", e.data)...)
 			continue
 		case thirdParty:
 			e.name = "usr/share/doc/evensong/" + e.name
 		case "man":
-			e.name, e.data = "usr/share/"+e.name+".gz", compressed(e.data)
+			e.name, e.data = "usr/share/"+e.name+".gz", simui.Compress(e.data)
 		case "completions":
 			e.name = completionDirs[format][parts[1]][1:] + parts[2]
 		default:
@@ -202,12 +198,4 @@ var completionDirs = map[string]map[string]string{
 		"fish": "/usr/share/fish/vendor_completions.d/",
 		"zsh":  "/usr/share/zsh/site-functions/",
 	},
-}
-
-func compressed(data []byte) []byte {
-	var out bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
-	_, _ = z.Write(data) // a buffer takes everything
-	_ = z.Close()
-	return out.Bytes()
 }

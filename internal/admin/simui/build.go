@@ -95,19 +95,15 @@ func assemble(dir string, program, loader []byte) ([]byte, error) {
 	policy := fmt.Sprintf("default-src 'none'; script-src %s %s 'wasm-unsafe-eval'; style-src %s; img-src data:; base-uri 'none'; form-action 'none'; "+
 		"require-trusted-types-for 'script'; trusted-types 'none'", hash(string(loader)), hash(script.String()), hash(style))
 	sum := sha256.Sum256(program)
-	packed, err := compress(program)
-	if err != nil {
-		return nil, err
-	}
 	page := strings.NewReplacer(
 		"{{policy}}", policy,
 		"{{build}}", hex.EncodeToString(sum[:4]),
 		"{{style}}", style,
 		"{{loader}}", string(loader),
-		"{{program}}", base64.StdEncoding.EncodeToString(packed),
+		"{{program}}", base64.StdEncoding.EncodeToString(Compress(program)),
 		"{{script}}", script.String(),
 	).Replace(parts["page.html"])
-	return compress([]byte(page))
+	return Compress([]byte(page)), nil
 }
 
 // hash names an inline text in a Content-Security-Policy.
@@ -116,17 +112,11 @@ func hash(text string) string {
 	return "'sha256-" + base64.StdEncoding.EncodeToString(sum[:]) + "'"
 }
 
-func compress(data []byte) ([]byte, error) {
+// Compress returns data in the smallest form of gzip. Equal data gives equal bytes.
+func Compress(data []byte) []byte {
 	var out bytes.Buffer
-	z, err := gzip.NewWriterLevel(&out, gzip.BestCompression)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := z.Write(data); err != nil {
-		return nil, err
-	}
-	if err := z.Close(); err != nil {
-		return nil, err
-	}
-	return out.Bytes(), nil
+	z, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
+	_, _ = z.Write(data) // a buffer takes everything
+	_ = z.Close()
+	return out.Bytes()
 }

@@ -19,6 +19,8 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+
+	"evensong/internal/admin/web"
 )
 
 // released is where package release writes the compressed page before it compiles the program. Otherwise the directory
@@ -127,15 +129,7 @@ func (b *builder) run() {
 // header forbids other sites to show the page. The page itself contains the rules about loading, so that they also
 // apply to a file.
 func header(w http.ResponseWriter) {
-	h := w.Header()
-	h.Set("Content-Type", "text/html; charset=utf-8")
-	h.Set("Content-Security-Policy", "frame-ancestors 'none'")
-	h.Set("Cross-Origin-Opener-Policy", "same-origin")
-	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-	h.Set("Referrer-Policy", "no-referrer")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("X-Frame-Options", "DENY")
-	h.Set("Cache-Control", "no-cache") // another program has another page
+	web.SetHeaders(w.Header(), "text/html; charset=utf-8", "frame-ancestors 'none'")
 }
 
 // serve sends a compressed page.

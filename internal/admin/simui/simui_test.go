@@ -4,9 +4,7 @@ package simui
 
 import (
 	"bytes"
-	"compress/gzip"
 	"errors"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
@@ -17,27 +15,13 @@ import (
 	"time"
 )
 
-// open reads a compressed page.
-func open(t *testing.T, page []byte) string {
-	t.Helper()
-	z, err := gzip.NewReader(bytes.NewReader(page))
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := io.ReadAll(z)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
-}
-
 // TestAssemble: the page permits its own scripts and styles by their sums, and needs nothing else.
 func TestAssemble(t *testing.T) {
 	packed, err := assemble(".", []byte("program"), []byte("globalThis.Go = class {};\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	page := open(t, packed)
+	page := get(Page(packed), "").Body.String()
 	policy := regexp.MustCompile(`Content-Security-Policy" content="([^"]*)"`).FindStringSubmatch(page)
 	inline := regexp.MustCompile(`(?s)<(?:script|style)>(.*?)</(?:script|style)>`).FindAllStringSubmatch(page, -1)
 	if policy == nil || len(inline) != 3 {
@@ -73,10 +57,7 @@ func get(h http.Handler, encoding string) *httptest.ResponseRecorder {
 
 // TestHandler: a program of a release has the page. Another one says how to get it.
 func TestHandler(t *testing.T) {
-	packed, err := compress([]byte("<p>page</p>"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	packed := Compress([]byte("<p>page</p>"))
 	if w := get(handler(fstest.MapFS{releasedFile: {Data: packed}}), ""); w.Code != http.StatusOK || w.Body.String() != "<p>page</p>" {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
@@ -87,10 +68,7 @@ func TestHandler(t *testing.T) {
 
 // TestBuilder: visits get a whole note at once while the page is built, and then the page. An error is shown.
 func TestBuilder(t *testing.T) {
-	packed, err := compress([]byte("<p>page</p>"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	packed := Compress([]byte("<p>page</p>"))
 	synctest.Test(t, func(t *testing.T) {
 		builds := 0
 		h := &builder{build: func() ([]byte, error) {

@@ -28,31 +28,29 @@ var kinds = map[string]string{
 // Handlers are the files of the page, by their patterns for http.ServeMux.
 func Handlers() map[string]http.HandlerFunc {
 	all := map[string]http.HandlerFunc{}
-	list, err := files.ReadDir(".")
+	list, _ := files.ReadDir(".") // embedded files are always readable
 	for _, file := range list {
-		var text []byte
-		if text, err = files.ReadFile(file.Name()); err != nil {
-			break
-		}
+		text, _ := files.ReadFile(file.Name())
 		pattern, kind := "/"+file.Name(), kinds[path.Ext(file.Name())]
 		if pattern == "/page.html" {
 			pattern = "/{$}"
 		}
 		all[pattern] = func(w http.ResponseWriter, _ *http.Request) {
-			h := w.Header()
-			h.Set("Content-Type", kind)
-			h.Set("Content-Security-Policy", policy)
-			h.Set("Cross-Origin-Opener-Policy", "same-origin")
-			h.Set("Cross-Origin-Resource-Policy", "same-origin")
-			h.Set("Referrer-Policy", "no-referrer")
-			h.Set("X-Content-Type-Options", "nosniff")
-			h.Set("X-Frame-Options", "DENY")
-			h.Set("Cache-Control", "no-cache") // an upgraded daemon has another page
+			SetHeaders(w.Header(), kind, policy)
 			_, _ = w.Write(text)
 		}
 	}
-	if err != nil {
-		panic("web: " + err.Error()) // they are embedded
-	}
 	return all
+}
+
+// SetHeaders sets the type of a page's file and its Content-Security-Policy, and keeps other sites from using it.
+func SetHeaders(h http.Header, kind, policy string) {
+	h.Set("Content-Type", kind)
+	h.Set("Content-Security-Policy", policy)
+	h.Set("Cross-Origin-Opener-Policy", "same-origin")
+	h.Set("Cross-Origin-Resource-Policy", "same-origin")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("X-Frame-Options", "DENY")
+	h.Set("Cache-Control", "no-cache") // an upgraded daemon has another page
 }

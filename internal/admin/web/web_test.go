@@ -3,7 +3,6 @@
 package web
 
 import (
-	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
@@ -13,6 +12,9 @@ import (
 // unsafe has the code that would run text from users as code, or make the page connect to other hosts.
 var unsafe = regexp.MustCompile(`innerHTML|outerHTML|insertAdjacentHTML|document\.write|setHTML|\beval\(|new Function|` +
 	`<script>|<style|\sstyle=|\son[a-z]+="|https?://|url\(|@import|unsafe-`)
+
+// The daemons have no leader. The field of that name in the status is only the ring's representative.
+var leader = regexp.MustCompile(`\.leader\b|leads the ring`)
 
 // TestFiles: each file has its type and the policy, and needs nothing that the policy forbids.
 func TestFiles(t *testing.T) {
@@ -32,24 +34,11 @@ func TestFiles(t *testing.T) {
 		if len(text) < 100 {
 			t.Errorf("%s: %q", path, text)
 		}
-		if bad := unsafe.FindString(text); bad != "" {
+		if bad := unsafe.FindString(text) + leader.FindString(text); bad != "" {
 			t.Errorf("%s has %q", path, bad)
 		}
 	}
 	if handlers["/{$}"] == nil || handlers["/page.js"] == nil {
 		t.Errorf("%d files, without the page", len(handlers))
-	}
-}
-
-// The daemons have no leader. The field of that name in the status is only the ring's representative.
-func TestNoDaemonLeads(t *testing.T) {
-	words := regexp.MustCompile(`\.leader\b|leads the ring`)
-	for path, serve := range Handlers() {
-		w := httptest.NewRecorder()
-		serve(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/", nil))
-		found := words.FindString(w.Body.String())
-		if found != "" {
-			t.Errorf("%s has %q", path, found)
-		}
 	}
 }

@@ -78,7 +78,7 @@ var policy = []struct{ name, dir, may string }{
 	{"check", "internal/sim/check", "evs"},
 	{"budget", "internal/server/budget", "shares"},
 	{"web", "internal/admin/web", ""},
-	{"simui", "internal/admin/simui", ""}, // it has the simulator as a file, and imports none of it
+	{"simui", "internal/admin/simui", "web"}, // it has the simulator as a file, and imports none of it
 	{"history", "internal/admin/history", "membership durable"},
 	{"ping", "internal/admin/ping", "packet"},
 	{"scrape", "internal/admin/scrape", ""},
