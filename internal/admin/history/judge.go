@@ -136,10 +136,8 @@ func (j *inquiry) isSilent(peer string) bool {
 
 // add merges a finding with an equal one about other daemons.
 func add(to []Finding, f Finding) []Finding {
-	for _, x := range to {
-		if x.Kind == f.Kind && x.Text == f.Text {
-			return to
-		}
+	if slices.ContainsFunc(to, func(x Finding) bool { return x.Kind == f.Kind && x.Text == f.Text }) {
+		return to
 	}
 	return append(to, f)
 }

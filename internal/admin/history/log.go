@@ -56,7 +56,7 @@ func (l *Log) Unclean() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, e := range slices.Backward(l.shelves[0].entries) {
-		switch Kind(kindOf(e.json)) {
+		switch kindOf(e.json) {
 		case Start:
 			return true
 		case Stop:
@@ -110,7 +110,7 @@ func (l *Log) store(e *Event) {
 		if err != nil {
 			panic("history: an event that is no JSON: " + err.Error()) // our types only
 		}
-		if l.keepLocked(e.ID, b); l.disk != nil {
+		if l.keep(e.ID, b); l.disk != nil {
 			lines = appendLine(lines, b)
 		}
 	}
@@ -132,18 +132,14 @@ func (l *Log) tell() {
 	l.news = make(chan struct{})
 }
 
+// keep puts an event on its shelf. Once Open has returned, the caller must hold l.mu.
 func (l *Log) keep(id uint64, b []byte) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.keepLocked(id, b)
-}
-
-func (l *Log) keepLocked(id uint64, b []byte) {
 	if id <= l.last {
 		return // a manually edited file
 	}
 	shelf := &l.shelves[0]
-	if isMany(kindOf(b)) {
+	switch kindOf(b) {
+	case Group, Client, Omitted: // they can come by the thousand, and must not push out the others
 		shelf = &l.shelves[1]
 	}
 	shelf.add(entry{id, b})
@@ -154,7 +150,7 @@ func (l *Log) keepLocked(id uint64, b []byte) {
 func (l *Log) all() (lines []byte) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	oldest([]*shelf{&l.shelves[0], &l.shelves[1]}, 0, func(e entry) bool {
+	oldest(l.shelves[0].entries, l.shelves[1].entries, func(e entry) bool {
 		lines = appendLine(lines, e.json)
 		return true
 	})

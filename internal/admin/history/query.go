@@ -42,14 +42,16 @@ func (l *Log) Page(q Query) (p Raw, news <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	p = Raw{Daemon: l.daemon, Events: []json.RawMessage{}}
-	var shelves []*shelf
-	if q.About != AboutClients {
-		shelves = append(shelves, &l.shelves[0])
+	few, many := l.shelves[0].entries, l.shelves[1].entries
+	if q.About == AboutClients {
+		few = nil
 	}
-	if q.About != AboutDaemons {
-		shelves = append(shelves, &l.shelves[1])
+	if q.About == AboutDaemons {
+		many = nil
 	}
-	group := field("group", q.Group)
+	// Quotes inside of texts are escaped, so only the field itself looks like this.
+	name, _ := json.Marshal(q.Group) // a string never fails
+	group := append([]byte(`"group":`), name...)
 	size := 0
 	// take adds an event, and reports whether another one may fit.
 	take := func(e entry) bool {
@@ -64,12 +66,12 @@ func (l *Log) Page(q Query) (p Raw, news <-chan struct{}) {
 	}
 	if q.After == nil {
 		p.Next = l.last
-		newest(shelves, take)
+		newest(few, many, take)
 		slices.Reverse(p.Events)
 		return p, l.news
 	}
 	p.Next = max(*q.After, l.last)
-	oldest(shelves, *q.After, func(e entry) bool {
+	oldest(behind(few, *q.After), behind(many, *q.After), func(e entry) bool {
 		n := len(p.Events)
 		if take(e) {
 			return true
@@ -83,46 +85,26 @@ func (l *Log) Page(q Query) (p Raw, news <-chan struct{}) {
 	return p, l.news
 }
 
-// newest passes the events of shelves to take, the newest one first, until take returns false.
-func newest(shelves []*shelf, take func(entry) bool) {
-	left := make([][]entry, len(shelves))
-	for i, s := range shelves {
-		left[i] = s.entries
-	}
-	for {
-		from := -1
-		for i, list := range left {
-			if len(list) > 0 && (from < 0 || list[len(list)-1].id > left[from][len(left[from])-1].id) {
-				from = i
-			}
+// newest passes the events of two shelves to take, the newest one first, until take returns false.
+func newest(a, b []entry, take func(entry) bool) {
+	for ; len(a)+len(b) > 0; a = a[:len(a)-1] {
+		if len(a) == 0 || len(b) > 0 && b[len(b)-1].id > a[len(a)-1].id {
+			a, b = b, a
 		}
-		if from < 0 {
+		if !take(a[len(a)-1]) {
 			return
 		}
-		end := len(left[from]) - 1
-		if !take(left[from][end]) {
-			return
-		}
-		left[from] = left[from][:end]
 	}
 }
 
-// oldest passes the events after an ID to take, the oldest one first, until take returns false.
-func oldest(shelves []*shelf, after uint64, take func(entry) bool) {
-	left := make([][]entry, len(shelves))
-	for i, s := range shelves {
-		left[i] = s.entries[s.behind(after):]
-	}
-	for {
-		from := -1
-		for i, list := range left {
-			if len(list) > 0 && (from < 0 || list[0].id < left[from][0].id) {
-				from = i
-			}
+// oldest is newest in the opposite order.
+func oldest(a, b []entry, take func(entry) bool) {
+	for ; len(a)+len(b) > 0; a = a[1:] {
+		if len(a) == 0 || len(b) > 0 && b[0].id < a[0].id {
+			a, b = b, a
 		}
-		if from < 0 || !take(left[from][0]) {
+		if !take(a[0]) {
 			return
 		}
-		left[from] = left[from][1:]
 	}
 }

@@ -5,7 +5,6 @@ package history
 import (
 	"bytes"
 	"cmp"
-	"encoding/json"
 	"slices"
 	"strconv"
 )
@@ -35,23 +34,13 @@ func (s *shelf) add(e entry) {
 	s.entries = s.entries[drop:]
 }
 
-// behind is the index of the first entry whose ID is above id.
-func (s *shelf) behind(id uint64) int {
-	i, found := slices.BinarySearchFunc(s.entries, id, func(e entry, id uint64) int { return cmp.Compare(e.id, id) })
+// behind returns the entries of a shelf whose IDs are above id.
+func behind(entries []entry, id uint64) []entry {
+	i, found := slices.BinarySearchFunc(entries, id, func(e entry, id uint64) int { return cmp.Compare(e.id, id) })
 	if found {
 		i++
 	}
-	return i
-}
-
-// isMany reports whether events of a kind can come by the thousand. They have a shelf of their own, and cannot push out
-// the others.
-func isMany(kind []byte) bool {
-	switch Kind(kind) {
-	case Group, Client, Omitted:
-		return true
-	}
-	return false
+	return entries[i:]
 }
 
 // IDOf reads the ID at the beginning of an event in JSON.
@@ -66,17 +55,8 @@ func IDOf(b []byte) (uint64, bool) {
 }
 
 // kindOf reads the kind of an event in JSON. Only the ID and the time come before it.
-func kindOf(b []byte) []byte {
+func kindOf(b []byte) Kind {
 	_, b, _ = bytes.Cut(b, []byte(`,"kind":"`))
 	kind, _, _ := bytes.Cut(b, []byte(`"`))
-	return kind
-}
-
-// field is a text field as it appears in JSON. Quotes inside of texts are escaped, so nothing else looks like it.
-func field(name, text string) []byte {
-	b, err := json.Marshal(text)
-	if err != nil {
-		panic("history: a text that is no JSON: " + err.Error())
-	}
-	return append([]byte(`"`+name+`":`), b...)
+	return Kind(kind)
 }
