@@ -92,9 +92,10 @@ func exportAll(t *testing.T, s Session) string {
 	return file.String()
 }
 
-// importText imports a file, and returns the summary.
+// importText imports a file, and returns the warnings and the summary.
 func importText(t *testing.T, to Target, file string, o ImportOptions) (string, error) {
 	var said strings.Builder
+	o.Notes = &said
 	err := Import(t.Context(), to, strings.NewReader(file), o, &said)
 	return said.String(), err
 }

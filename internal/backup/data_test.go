@@ -22,6 +22,7 @@ import (
 	"evensong/internal/proto/dataserver"
 	"evensong/internal/proto/update"
 	"evensong/internal/shared/dataclient"
+	"evensong/internal/testing/testtext"
 )
 
 // cluster is a session with a daemon that has separate data.
@@ -290,11 +291,12 @@ func TestTwoImports(t *testing.T) {
 	}
 }
 
-// TestBadFiles: a file with any mistake changes nothing.
+// TestBadFiles: a file with any mistake changes nothing, and the refusal names the cause.
 func TestBadFiles(t *testing.T) {
 	good := filled(t).file("main")
 	head, rest, _ := strings.Cut(good, "\n")
 	head += "\n"
+	const entry, last = `{"map":"m","key":"k","value":1}`, `{"entries":1,"sha256":"00"}` + "\n"
 	for _, c := range []struct {
 		file   string
 		edited bool
@@ -302,7 +304,6 @@ func TestBadFiles(t *testing.T) {
 	}{
 		{"", false, "the file is empty"},
 		{"hello\n", false, "the file is not from"},
-		{"\x1f\x8b\x08", false, "the file is not from"},
 		{strings.Replace(good, "data 1", "data 4", 1), false, `its format is "evensong data 4"`},
 		{head, false, "the file is truncated: the last line is missing"},
 		{good[:len(good)/2], false, "the file is truncated: line"},
@@ -326,6 +327,30 @@ func TestBadFiles(t *testing.T) {
 		{head + `{"map":"m","key":"k","vaule":1}`, true, `line 2: the line is not an entry: json: unknown field "vaule"`},
 		{head + `{"map":"m","key":"k","text":"` + strings.Repeat("x", maxLine) + `"}`, true, "line 2: the line is longer than"},
 		{head + `{"map":"m","key":"k","text":"` + strings.Repeat("x", update.MaxValue+1) + `"}`, true, "line 2: the value has 10485761 bytes"},
+		{entry + "\n", true, `Line 1 lacks "format"`},
+		{entry + "\n" + last, false, `Line 1 lacks "format"`},
+		{`{"counter":"c","value":1}`, true, `Line 1 lacks "format"`},
+		{`{"space":"main","position":8}` + "\n" + entry, true, `Line 1 lacks "format"`},
+		{last, true, `Line 1 lacks "format"`},
+		{entry[9:] + "\n" + entry + "\n", true, `Line 1 lacks "format"`},
+		{"2:" + entry + "\n", true, `Line 1 lacks "format"`},
+		{head + entry + "\n", false, "if you have cut it, add --edited"},
+		{"# a note\n" + head, true, "Line 1 lacks"},
+		{"# K\xf6ln\n" + head, true, "Line 1 lacks"},
+		{head + "; a note\n", true, "line 2: the line"},
+		{head + "/* a note */\n", false, "line 2: the line"},
+		{head + entry + " // a note\n", true, "line 2: the line"},
+		{head + entry + "\n--\n", true, "line 3: the line"},
+		{head + `{"map":"m","key":"a;b","vaule":"c # d"}`, true, "unknown field"},
+		{head + `{"map":"m","key":"K` + "\xf6" + `ln","value":1}`, true, "line 2: the line is not UTF-8"},
+		{`{"format":"evensong data 1","space":"K` + "\xf6" + `ln"}` + "\n" + entry, true, "not UTF-8"},
+		{head + testtext.WithoutMark(entry), true, "line 2: the line is not an entry"},
+		{testtext.Forms(head + entry[:9])["UTF-16LE with mark"] + "\x00\xd8a\x00", true,
+			"line 2: the text is not valid"},
+		{"\x1f\x8b\x08\x00", false, "unpack a compressed file"},
+		{head + entry + "\n" + `{"entries":1.0,"sha256":"00"}` + "\n", false, "line 3: json"},
+		{head + entry + "\n" + `{"entries":1,"sha256":"00",}` + "\n", true, "line 3: invalid character"},
+		{testtext.Forms(head + entry + "\n" + last)["UTF-16LE with mark"], false, "PowerShell"},
 	} {
 		to := newCluster(t)
 		err := Import(t.Context(), to, strings.NewReader(c.file), ImportOptions{File: "FILE", Edited: c.edited}, io.Discard)

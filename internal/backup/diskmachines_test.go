@@ -56,14 +56,6 @@ func (c *cluster) log(name string) (text string) {
 	return text
 }
 
-// importAll returns the warnings and the summary.
-func importAll(t *testing.T, to Target, file string, o ImportOptions) (string, error) {
-	var said strings.Builder
-	o.Notes = &said
-	err := Import(t.Context(), to, strings.NewReader(file), o, &said)
-	return said.String(), err
-}
-
 func TestImportKeepsLogOfDiskMachine(t *testing.T) {
 	for kind, begin := range map[string]func(*cluster){
 		"on disk":   func(c *cluster) { c.beginOnDisk("db", 1) },
@@ -78,7 +70,7 @@ func TestImportKeepsLogOfDiskMachine(t *testing.T) {
 			c.beginOnDisk("db", 1)
 			c.operate("db", "new")
 			want := c.log("db")
-			said, err := importAll(t, c, exportAll(t, from), o)
+			said, err := importText(t, c, exportAll(t, from), o)
 			if err != nil || c.log("db") != want || c.export("main") != from.export("main") {
 				t.Errorf("%s, %+v: %v; the log has\n%s", kind, o, err, c.log("db"))
 			}
@@ -104,7 +96,7 @@ func TestImportWritesIncompleteLogOfDiskMachine(t *testing.T) {
 		for _, o := range allModes {
 			c := newStoreCluster(t)
 			begin(c)
-			said, err := importAll(t, c, exportAll(t, from), o)
+			said, err := importText(t, c, exportAll(t, from), o)
 			if err != nil || !strings.Contains(said, `lacks the state of 1 disk machine ("db"`) {
 				t.Errorf("%s, %+v: %v, %s", kind, o, err, said)
 			}
@@ -128,7 +120,7 @@ func TestExactImportRestoresMachinesBesideKeptLog(t *testing.T) {
 	c.beginInMemory("changed", "new")
 	c.beginInMemory("added", "new")
 	c.put("now-a-map/key", "new")
-	said := must(importAll(t, c, exportAll(t, from), ImportOptions{Exact: true}))(t)
+	said := must(importText(t, c, exportAll(t, from), ImportOptions{Exact: true}))(t)
 	for _, name := range []string{"changed", "deleted", "now-a-map"} {
 		if log := c.log(name); !strings.Contains(log, "old") || strings.Contains(log, `new"`) {
 			t.Errorf("%s has\n%s", name, log)
@@ -152,7 +144,7 @@ func TestExactImportChecksRoomBesideKeptLog(t *testing.T) {
 		c.operate("db", slices.Repeat([]string{large}, 11)...)
 		c.put("settings/limit", "0")
 		c.s.Apply(update.AppendLimit(nil, uint64(int64(c.s.Bytes())+room)))
-		_, err := importAll(t, c, exportAll(t, from), ImportOptions{Exact: true})
+		_, err := importText(t, c, exportAll(t, from), ImportOptions{Exact: true})
 		if (err == nil) != fits || dataclient.IsFull(err) == fits || (c.log("settings") == "") != fits {
 			t.Errorf("with %d bytes of room: %v", room, err)
 		}
@@ -187,10 +179,10 @@ func TestImportKeepsDiskMachineThatBeginsMeanwhile(t *testing.T) {
 			return nil
 		}
 		file := exportAll(t, from)
-		_, err := importAll(t, c, file, x.o)
+		_, err := importText(t, c, file, x.o)
 		if !strings.Contains(fmt.Sprint(err), "meanwhile") || c.log("db") != want {
 			t.Errorf("%+v: %v; the log has\n%s", x, err, c.log("db"))
 		}
-		must(importAll(t, c, file, x.o))(t)
+		must(importText(t, c, file, x.o))(t)
 	}
 }

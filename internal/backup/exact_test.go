@@ -4,7 +4,6 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -47,28 +46,6 @@ func changedSince(t *testing.T) (c *cluster, file, entries string) {
 	return c, file, entries
 }
 
-// killed is a target that takes only some requests, like a command that is killed.
-type killed struct {
-	*cluster
-	left int
-}
-
-func (k *killed) take(int) error {
-	k.left--
-	if k.left < 0 {
-		return errors.New("killed")
-	}
-	return nil
-}
-
-func (k *killed) Ask(ctx context.Context, r datajson.Request) (datajson.Answer, error) {
-	err := k.take(0)
-	if err != nil {
-		return datajson.Answer{}, err
-	}
-	return k.cluster.Ask(ctx, r)
-}
-
 // Wherever the command is killed, the space has its old data. Repeating it needs no room beside the abandoned import.
 func TestExactImportIsKilledAtEachStep(t *testing.T) {
 	testlong.Test(t, "an import of 1 MB for each step")
@@ -77,9 +54,20 @@ func TestExactImportIsKilledAtEachStep(t *testing.T) {
 		c.s.Apply(update.AppendLimit(nil, uint64(2*c.s.Bytes())))
 		old := c.export("main")
 		_, version := c.s.Value("main", "limits", "eu")
-		k := &killed{c, steps}
-		c.before = k.take
-		_, failure := importExact(t, k, file)
+		left := steps
+		c.before = func(int) error {
+			left--
+			if left < 0 {
+				return errKilled
+			}
+			return nil
+		}
+		_, failure := importExact(t, interceptor{c, func(*datajson.Request) *datajson.Answer {
+			if c.before(0) != nil {
+				return &datajson.Answer{}
+			}
+			return nil
+		}}, file)
 		c.before = func(int) error { return nil }
 		if failure != nil {
 			if c.export("main") != old {

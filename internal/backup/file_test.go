@@ -15,14 +15,14 @@ func TestRewrittenFile(t *testing.T) {
 	from := newCluster(t)
 	from.put("m/k", "line\r\n")
 	from.put("visits", "3")
-	var file, sorted strings.Builder
-	must(ExportAll(t.Context(), from, ExportOptions{}, &file))(t)
-	for line := range strings.Lines(file.String()) {
+	file := exportAll(t, from)
+	var sorted strings.Builder
+	for line := range strings.Lines(file) {
 		var fields map[string]json.RawMessage
 		_ = json.Unmarshal([]byte(line), &fields)
 		_ = writeJSON(&sorted, fields)
 	}
-	dated := regexp.MustCompile(`"time":"[^"]*"`).ReplaceAllString(file.String(), `"time":"last night"`)
+	dated := regexp.MustCompile(`"time":"[^"]*"`).ReplaceAllString(file, `"time":"last night"`)
 	for _, row := range []struct {
 		name, file string
 		o          ImportOptions
@@ -30,10 +30,10 @@ func TestRewrittenFile(t *testing.T) {
 	}{
 		{"sorted fields", sorted.String(), ImportOptions{Edited: true}, ""},
 		{"spaces", strings.ReplaceAll(sorted.String(), `{"`, `{ "`), ImportOptions{Edited: true}, ""},
-		{"CRLF", strings.ReplaceAll(file.String(), "\n", "\r\n"), ImportOptions{}, ""},
+		{"CRLF", strings.ReplaceAll(file, "\n", "\r\n"), ImportOptions{}, ""},
 		{"another date", dated, ImportOptions{Edited: true}, ""},
 		{"another date, not announced", dated, ImportOptions{}, "add --edited"},
-		{"an entry with a space", file.String() + `{"space":"x","map":"m","key":"a","value":1}`,
+		{"an entry with a space", file + `{"space":"x","map":"m","key":"a","value":1}`,
 			ImportOptions{Edited: true}, `unknown field "space"`},
 	} {
 		to := newCluster(t)

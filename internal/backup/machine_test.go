@@ -30,10 +30,7 @@ func TestImportKeepsPermittedVersion(t *testing.T) {
 	file := exportAll(t, s)
 	for _, o := range []ImportOptions{{}, {Exact: true}} {
 		d, s := newDaemon(t)
-		err := Import(t.Context(), s, strings.NewReader(file), o, io.Discard)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(importText(t, s, file, o))(t)
 		space := must(replicated.Open(t.Context(), d.ListenAddrs()[0].String(), "main", replicated.WithHeldVersion()))(t)
 		t.Cleanup(func() { _ = space.Close() })
 		m := must(replicated.OpenMachine(t.Context(), space, "m", fresh))(t)

@@ -20,9 +20,10 @@ const (
 type Progress struct {
 	w          io.Writer
 	isTerminal bool
-	next       time.Time // of the next report
-	isSlow     bool      // Add has reported the present stage
-	width      int       // of the line on the terminal; zero: there is none
+	pause      time.Duration // before each report
+	next       time.Time     // of the next report
+	isSlow     bool          // Add has reported the present stage
+	width      int           // of the line on the terminal; zero: there is none
 
 	stage       string
 	done, total int64
@@ -30,9 +31,11 @@ type Progress struct {
 
 // NewProgress returns a Progress that writes to w.
 func NewProgress(w io.Writer, isTerminal bool) *Progress {
-	p := &Progress{w: w, isTerminal: isTerminal}
-	p.pause()
-	return p
+	pause := logPause
+	if isTerminal {
+		pause = terminalPause
+	}
+	return &Progress{w: w, isTerminal: isTerminal, pause: pause, next: time.Now().Add(pause)}
 }
 
 // Begin begins a stage. Its report has a percentage of total. If the total is unknown, pass zero, and count bytes.
@@ -90,14 +93,7 @@ func (p *Progress) report() {
 	} else {
 		fmt.Fprintln(p.w, text)
 	}
-	p.pause()
-}
-
-func (p *Progress) pause() {
-	p.next = time.Now().Add(logPause)
-	if p.isTerminal {
-		p.next = time.Now().Add(terminalPause)
-	}
+	p.next = time.Now().Add(p.pause)
 }
 
 type progressReader struct {

@@ -28,7 +28,6 @@ type storeFile struct {
 	leaseAt  map[int64]int // index in leases, by ID
 	numbers  *table        // new revisions: see renumber. nil: the keys have those of the file
 
-	hasTTL       bool   // an entry has a time to live
 	needsStore   string // names the first entry that no other map can take
 	largest      string // names the entry with the largest value
 	largestBytes int
@@ -60,7 +59,7 @@ func (f *storeFile) add(l *datajson.Line) error {
 	return nil
 }
 
-// noteEntry checks an entry against the leases and the revision, when the file has ended.
+// noteEntry checks an entry of the table against the leases and the revision, when the file has ended.
 func (s *space) noteEntry(l *datajson.Line) error {
 	_, granted := s.leaseAt[l.Lease]
 	switch {
@@ -71,18 +70,15 @@ func (s *space) noteEntry(l *datajson.Line) error {
 	case s.needsStore == "" && l.NeedsStore():
 		s.needsStore = name(l)
 	}
-	switch isKey := objectOf(l) == update.StoreMap && !l.Machine; {
+	isKey := objectOf(l) == update.StoreMap
+	switch {
 	case isKey && len(l.Value) > s.largestBytes:
 		s.largest, s.largestBytes = name(l), len(l.Value)
 	case !isKey && len(l.Value) > s.otherBytes:
 		s.other, s.otherBytes = name(l), len(l.Value)
 	}
-	s.hasTTL = s.hasTTL || l.TTL > 0 || granted
-	if objectOf(l) == update.StoreMap {
+	if isKey {
 		s.storeMap = kindOf(l)
-	}
-	if l.Machine { // ParseLine has checked its size
-		return nil
 	}
 	return checkSize(l.Key, len(l.Value))
 }
@@ -103,7 +99,7 @@ func (s *space) fit() error {
 	if s.largestBytes > s.otherBytes {
 		s.other, s.otherBytes = s.largest, s.largestBytes
 	}
-	s.storeFile = storeFile{hasTTL: s.hasTTL, leasesLeft: left, other: s.other, otherBytes: s.otherBytes}
+	s.storeFile = storeFile{leasesLeft: left, other: s.other, otherBytes: s.otherBytes}
 	return nil
 }
 

@@ -6,7 +6,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"container/heap"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -92,7 +91,7 @@ func (t *table) finish() error {
 type cursor struct {
 	key, value []byte // valid until the next call of next
 	err        error
-	heads      heads
+	heads      []*head // sorted by key, and then by run
 }
 
 // A head is the next record of a run. Its value is still unread, so large values need memory only once.
@@ -108,10 +107,7 @@ func (t *table) cursor() *cursor {
 	for i, r := range t.runs {
 		size := r.to - r.from
 		part := io.NewSectionReader(t.spool, r.from, size)
-		h := &head{in: bufio.NewReaderSize(part, int(min(size, runBufferBytes))), run: i}
-		if c.advance(h) {
-			heap.Push(&c.heads, h)
-		}
+		c.advance(&head{in: bufio.NewReaderSize(part, int(min(size, runBufferBytes))), run: i})
 	}
 	return c
 }
@@ -124,29 +120,29 @@ func (c *cursor) next() bool {
 	h := c.heads[0]
 	c.key = append(c.key[:0], h.key...)
 	c.value = c.read(h, c.value, h.valueBytes)
-	if c.advance(h) {
-		heap.Fix(&c.heads, 0)
-	} else {
-		heap.Pop(&c.heads)
-	}
+	c.heads = slices.Delete(c.heads, 0, 1)
+	c.advance(h)
 	return c.err == nil
 }
 
 // isRepeated reports whether the next record has the present key, too.
 func (c *cursor) isRepeated() bool { return len(c.heads) > 0 && bytes.Equal(c.heads[0].key, c.key) }
 
-// advance reads the next key of a run, if it has one.
-func (c *cursor) advance(h *head) bool {
+// advance reads the next key of a run, if it has one, and adds the run to the heads.
+func (c *cursor) advance(h *head) {
 	keyBytes, err := binary.ReadUvarint(h.in)
 	if errors.Is(err, io.EOF) {
-		return false
+		return
 	}
 	c.fail(err)
 	valueBytes, err := binary.ReadUvarint(h.in)
 	c.fail(err)
 	h.key = c.read(h, h.key, int(keyBytes))
 	h.valueBytes = int(valueBytes)
-	return c.err == nil
+	place, _ := slices.BinarySearchFunc(c.heads, h, func(a, b *head) int {
+		return cmp.Or(bytes.Compare(a.key, b.key), cmp.Compare(a.run, b.run))
+	})
+	c.heads = slices.Insert(c.heads, place, h)
 }
 
 // read reads n bytes of a run, and reuses the memory of b.
@@ -164,22 +160,4 @@ func (c *cursor) fail(err error) {
 	if err != nil && c.err == nil {
 		c.err = fmt.Errorf("read a temporary file: %w", err)
 	}
-}
-
-// heads implements [heap.Interface].
-type heads []*head
-
-func (h *heads) Len() int      { return len(*h) }
-func (h *heads) Swap(i, j int) { (*h)[i], (*h)[j] = (*h)[j], (*h)[i] }
-func (h *heads) Push(x any)    { *h = append(*h, x.(*head)) }
-
-func (h *heads) Less(i, j int) bool {
-	a, b := (*h)[i], (*h)[j]
-	return cmp.Or(bytes.Compare(a.key, b.key), cmp.Compare(a.run, b.run)) < 0
-}
-
-func (h *heads) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
 }

@@ -3,6 +3,7 @@
 package backup
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -46,10 +47,9 @@ func TestPermanentEntryOfLock(t *testing.T) {
 	const entries = `{"map":"lock:backup","key":"note","value":"paused"}` + "\n" + `{"map":"m","key":"k","value":1}` + "\n"
 	const file = `{"format":"evensong data 1","space":"main"}` + "\n" + entries
 	c := newCluster(t)
-	var out strings.Builder
-	err := Import(t.Context(), c, strings.NewReader(file), ImportOptions{Edited: true}, &out)
-	if err != nil || c.export("main") != entries || !strings.HasPrefix(out.String(), "imported 2 entries") {
-		t.Errorf("%v, %s", err, &out)
+	out, err := importText(t, c, file, ImportOptions{Edited: true})
+	if err != nil || c.export("main") != entries || !strings.HasPrefix(out, "imported 2 entries") {
+		t.Errorf("%v, %s", err, out)
 	}
 }
 
@@ -63,12 +63,9 @@ func TestWhatDiffers(t *testing.T) {
 		c.ask(datajson.Request{Do: datajson.DoPut, Map: "m", Key: "a", Value: []byte("1"), TTL: new(datajson.Seconds(30))})
 		c.put("m/b", row.b)
 		for _, o := range []ImportOptions{{}, {Keep: true}, {Replace: true}} {
-			var out strings.Builder
-			if err := Import(t.Context(), c, strings.NewReader(file), o, &out); err != nil {
-				out.WriteString(err.Error())
-			}
-			if !strings.Contains(out.String(), row.want) {
-				t.Errorf("%+v: %s, want %s", o, &out, row.want)
+			out, err := importText(t, c, file, o)
+			if !strings.Contains(fmt.Sprint(out, err), row.want) {
+				t.Errorf("%+v: %s, %v, want %s", o, out, err, row.want)
 			}
 		}
 	}

@@ -179,9 +179,7 @@ func TestImportOverOtherUsers(t *testing.T) {
 // The importer acts as root only until the users change. Finishing the import does not undo that change.
 func TestImporterLosesItsRight(t *testing.T) {
 	c := newStoreCluster(t)
-	c.before = func(int) error { return errKilled }
-	_ = importSecrets(t, c, ImportOptions{})
-	c.before = func(int) error { return nil }
+	c.killImport()
 	c.putKey("b", "the importer may write")
 
 	c.useSession(1, dataserver.RootPass)

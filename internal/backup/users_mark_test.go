@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,12 +36,7 @@ func (c *cluster) deleteUser(name string) {
 	defer c.useSession(c.from, c.pass)
 	c.useSession(1000, dataserver.RootPass)
 	auth := new(*c.s.Store().Auth())
-	auth.Users = nil
-	for _, u := range c.s.Store().Auth().Users {
-		if u.Name != name {
-			auth.Users = append(auth.Users, u)
-		}
-	}
+	auth.Users = slices.DeleteFunc(slices.Clone(auth.Users), func(u store.User) bool { return u.Name == name })
 	err := replaceUsers(c.t.Context(), c, auth)
 	if err != nil {
 		c.t.Fatal(err)

@@ -28,10 +28,9 @@ func TestUsersTravel(t *testing.T) {
 			t.Fatal(err, out)
 		}
 		c.pass = dataserver.RootPass
-		var one, all, without strings.Builder
+		var one, without strings.Builder
 		must(Export(t.Context(), c, "etcd", ExportOptions{}, &one))(t)
-		must(ExportAll(t.Context(), c, ExportOptions{}, &all))(t)
-		for _, file := range []string{one.String(), all.String()} {
+		for _, file := range []string{one.String(), exportAll(t, c)} {
 			for _, o := range []ImportOptions{{}, {Exact: true}} {
 				to := newStoreCluster(t)
 				err := Import(t.Context(), to, strings.NewReader(file), o, io.Discard)
