@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 
+	"evensong/internal/admin"
 	"evensong/internal/server/budget"
 	"evensong/internal/server/host"
 	"evensong/internal/server/setup"
@@ -88,21 +89,7 @@ func (c *client) Write(b []byte) (int, error) {
 	if c.isHTTP2 {
 		return c.Conn.Write(b)
 	}
-	return writeOwed(c.Conn, c.account, b)
-}
-
-// writeOwed makes bytes a debt of the client while it writes them. So the time in which the daemon encodes them never
-// counts against the client.
-func writeOwed(to io.Writer, account *budget.Account, b []byte) (written int, err error) {
-	account.Owe(len(b))
-	for written < len(b) && err == nil {
-		var n int
-		n, err = to.Write(b[written:min(len(b), written+blockBytes)])
-		written += n
-		account.Pay(n)
-	}
-	account.Pay(len(b) - written)
-	return written, err
+	return admin.WriteOwed(c.Conn, c.account, b)
 }
 
 // Close sends no alert of TLS, which would wait for a client that does not read.

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"evensong/internal/admin"
 	"evensong/internal/server/budget"
 )
 
@@ -100,7 +101,9 @@ type owedWriter struct {
 
 func (w *owedWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-func (w *owedWriter) Write(b []byte) (int, error) { return writeOwed(w.ResponseWriter, w.account, b) }
+func (w *owedWriter) Write(b []byte) (int, error) {
+	return admin.WriteOwed(w.ResponseWriter, w.account, b)
+}
 
 func (w *owedWriter) FlushError() error {
 	w.account.Owe(1)

@@ -120,10 +120,7 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 		w.WriteHeader(a.status)
 		_, _ = w.Write(a.body.Bytes())
 	}))
-	mux.HandleFunc("/v1/all/{path...}", s.admit(func(w http.ResponseWriter, r *http.Request, p *peer) {
-		if !methodIs(w, r, http.MethodGet) {
-			return
-		}
+	s.route(mux, http.MethodGet, "/v1/all/{path...}", func(w http.ResponseWriter, r *http.Request, p *peer) {
 		if r.PathValue("path") == "events" && wantsStream(r) {
 			s.streamAllEvents(mux, w, r, p)
 			return
@@ -134,7 +131,7 @@ func (s *Server) handleOthers(mux *http.ServeMux) {
 			all.Daemons, err = s.askAllPatiently(mux, w, r, p, path)
 		}
 		reply(w, all, err)
-	}))
+	})
 }
 
 // askAllPatiently is askAll without a deadline for the reply until the answers are there.

@@ -63,9 +63,7 @@ func (s *Server) serveData(w http.ResponseWriter, r *http.Request, p *peer) {
 		err = d.readBody(r, res)
 	}
 	if err != nil {
-		if !errors.Is(err, errAnswered) {
-			reply(w, nil, err)
-		}
+		reply(w, nil, err)
 		return
 	}
 	travel := d.TravelTime() // the daemon allows a large write this further time
@@ -133,9 +131,6 @@ func mayUse(p *peer, r *http.Request) *api.Error {
 		Next: fmt.Sprintf("to permit it, add %s=%s after the token in the daemon's token file", right, space)}
 }
 
-// errAnswered says that the request has its answer.
-var errAnswered = errors.New("answered")
-
 // dataRequest reads a request.
 func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error) {
 	d.Request = datajson.Request{
@@ -151,8 +146,8 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error
 		}
 		d.Do = datajson.DoDelete
 	case d.Key == "":
-		if !methodIs(w, r, http.MethodGet) {
-			return d, errAnswered
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			return d, wrongMethod(w, r, http.MethodGet, "use GET")
 		}
 		d.After = r.URL.Query().Get("after")
 		if d.Limit, err = pageLimit(r); err != nil {
@@ -167,8 +162,7 @@ func dataRequest(w http.ResponseWriter, r *http.Request) (d dataQuery, err error
 		case http.MethodGet, http.MethodHead:
 			d.Do = datajson.DoGet
 		default:
-			w.Header().Set("Allow", "GET, PUT, DELETE")
-			return d, &api.Error{Code: api.CodeMethod, Text: fmt.Sprintf("this path does not support %.20s", r.Method), Next: "use GET, PUT or DELETE"}
+			return d, wrongMethod(w, r, "GET, PUT, DELETE", "use GET, PUT or DELETE")
 		}
 	}
 	err = cmp.Or(d.readOptions(r), d.readTTL(r.URL.Query()), d.readRange(r.URL.Query()))

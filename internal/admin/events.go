@@ -16,9 +16,6 @@ import (
 
 // serveEvents answers with a page of the daemon's history, or with a stream of events.
 func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request, _ *peer) {
-	if !methodIs(w, r, http.MethodGet) {
-		return
-	}
 	q, err := eventQuery(r)
 	if err == nil && s.cfg.Events == nil {
 		err = &api.Error{Code: api.CodeNotFound, Text: "this daemon keeps no history"}

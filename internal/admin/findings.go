@@ -55,15 +55,12 @@ func (s *Server) handleFindings(mux *http.ServeMux) {
 		answer, err := json.Marshal(status)
 		return JudgeAnswers(asked, status.Name, []Answer{{Name: status.Name, Answer: answer}}), err
 	})
-	mux.HandleFunc("/v1/all/findings", s.admit(func(w http.ResponseWriter, r *http.Request, p *peer) {
-		if !methodIs(w, r, http.MethodGet) {
-			return
-		}
+	s.route(mux, http.MethodGet, "/v1/all/findings", func(w http.ResponseWriter, r *http.Request, p *peer) {
 		asked, here := time.Now(), ""
 		if s.cfg.Others != nil {
 			here = s.cfg.Others.Name()
 		}
 		answers, err := s.askAllPatiently(mux, w, r, p, "/v1/status")
 		reply(w, JudgeAnswers(asked, here, answers), err)
-	}))
+	})
 }

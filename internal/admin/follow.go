@@ -59,17 +59,36 @@ func newEventStream(w http.ResponseWriter) *eventStream {
 	return s
 }
 
-// add adds an event. position is not empty for the last one of a portion.
-func (s *eventStream) add(daemon string, event []byte, position string) {
-	if position != "" {
-		s.text = fmt.Appendf(s.text, "id: %s\n", position)
-	}
-	name, _ := json.Marshal(daemon)                                              // a string never fails
-	s.text = fmt.Appendf(s.text, "data: {\"daemon\":%s,%s\n\n", name, event[1:]) // an event is an object, and not empty
+// A streamedEvent is an event in JSON, with the daemon that has recorded it.
+type streamedEvent struct {
+	daemon string
+	id     uint64 // rises with time
+	json   []byte
 }
 
-// mark sends a position without an event.
-func (s *eventStream) mark(position string) { s.text = fmt.Appendf(s.text, "id: %s\n\n", position) }
+// add adds a portion of events, with the position after it. A stream that begins without events gets only the position.
+func (s *eventStream) add(events []streamedEvent, position string) {
+	if s.at.IsZero() && len(events) == 0 {
+		s.text = fmt.Appendf(s.text, "id: %s\n\n", position)
+	}
+	for i, e := range events {
+		if i == len(events)-1 {
+			s.text = fmt.Appendf(s.text, "id: %s\n", position)
+		}
+		name, _ := json.Marshal(e.daemon) // a string never fails
+		// An event is an object, and not empty.
+		s.text = fmt.Appendf(s.text, "data: {\"daemon\":%s,%s\n\n", name, e.json[1:])
+	}
+}
+
+// appendEvents appends the events of a page.
+func appendEvents(list []streamedEvent, page *history.Raw) []streamedEvent {
+	for _, e := range page.Events {
+		id, _ := history.IDOf(e)
+		list = append(list, streamedEvent{page.Daemon, id, e})
+	}
+	return list
+}
 
 // send writes the added bytes, and reports whether the client is still there.
 func (s *eventStream) send() bool {
@@ -101,18 +120,9 @@ func (s *Server) streamEvents(w http.ResponseWriter, r *http.Request, q history.
 	out := newEventStream(w)
 	pause := time.NewTicker(streamPause)
 	defer pause.Stop()
-	for first, over := true, false; ; first = false {
+	for over := false; ; {
 		page, news := s.cfg.Events.Page(q)
-		if first && len(page.Events) == 0 {
-			out.mark(strconv.FormatUint(page.Next, 10))
-		}
-		for i, e := range page.Events {
-			position := ""
-			if i == len(page.Events)-1 {
-				position = strconv.FormatUint(page.Next, 10)
-			}
-			out.add(page.Daemon, e, position)
-		}
+		out.add(appendEvents(nil, &page), strconv.FormatUint(page.Next, 10))
 		if !out.send() {
 			return
 		}
@@ -149,7 +159,7 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 	}
 	defer p.conn.yield()()
 	out := newEventStream(w)
-	for first, over := true, false; ; first = false {
+	for over := false; ; {
 		names := []string{""}
 		if s.cfg.Others != nil {
 			if all, err := s.cfg.Others.Names(r.Context()); err == nil {
@@ -158,12 +168,7 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 		}
 		now := uint64(time.Now().UnixMicro())
 		pages := s.askEvents(here, r, p, names, positions, url.Values{"limit": {strconv.Itoa(limit)}, "group": query["group"]})
-		type event struct {
-			daemon string
-			id     uint64 // rises with time
-			json   []byte
-		}
-		var list []event
+		var list []streamedEvent
 		more := false
 		for i, name := range names {
 			page := pages[i]
@@ -175,22 +180,10 @@ func (s *Server) streamAllEvents(here http.Handler, w http.ResponseWriter, r *ht
 			}
 			more = more || page.More
 			positions.Set(name, strconv.FormatUint(page.Next, 10))
-			for _, e := range page.Events {
-				id, _ := history.IDOf(e)
-				list = append(list, event{page.Daemon, id, e})
-			}
+			list = appendEvents(list, page)
 		}
-		slices.SortStableFunc(list, func(a, b event) int { return cmp.Compare(a.id, b.id) })
-		if first && len(list) == 0 {
-			out.mark(positions.Encode())
-		}
-		for i, e := range list {
-			position := ""
-			if i == len(list)-1 {
-				position = positions.Encode()
-			}
-			out.add(e.daemon, e.json, position)
-		}
+		slices.SortStableFunc(list, func(a, b streamedEvent) int { return cmp.Compare(a.id, b.id) })
+		out.add(list, positions.Encode())
 		if !out.send() || over {
 			return
 		}

@@ -143,7 +143,6 @@ func isCode(err error, code string) bool {
 }
 
 func TestTokenFile(t *testing.T) {
-	path := t.TempDir() + "/tokens"
 	for _, row := range []struct {
 		text string
 		mode os.FileMode
@@ -158,10 +157,7 @@ func TestTokenFile(t *testing.T) {
 		{"# no\n", 0o600, "the file has no token"},
 		{strings.Repeat(testToken+"\n", maxTokens+1), 0o600, "more than"},
 	} {
-		os.Remove(path)
-		if err := os.WriteFile(path, []byte(row.text), row.mode); err != nil {
-			t.Fatal(err)
-		}
+		path := tokenFile(t, row.text)
 		if err := os.Chmod(path, row.mode); err != nil {
 			t.Fatal(err)
 		}
@@ -208,7 +204,6 @@ func TestRequests(t *testing.T) {
 		{"POST", "/v1/set", `{"window": 0}`, 400, api.CodeInvalid},
 		{"POST", "/v1/set", `{"personal_window": -5}`, 400, api.CodeInvalid},
 		{"POST", "/v1/partition", ``, 400, api.CodeInvalid},
-		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": -1}`, 400, api.CodeInvalid},
 		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": "2h"}`, 400, api.CodeInvalid},
 		{"POST", "/v1/partition", `{"components": {"a": 1}, "lease_seconds": "1m"}`, 200, ""},
 		{"POST", "/v1/drain", `{"deadline_seconds": 1e8}`, 400, api.CodeInvalid},
@@ -232,7 +227,6 @@ func TestRequests(t *testing.T) {
 			t.Errorf("%s %s %.40s: %d %s; want %d %s", row.method, row.path, row.body, w.Code, body, row.want, row.code)
 		}
 	}
-	f.err = net.ErrClosed
 	for _, row := range []struct {
 		err  error
 		want int

@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -49,6 +50,15 @@ func ofData[T int | int64 | uint64 | float64](f func(d *api.DataState) T) func(*
 	return func(s *api.Status, add func(float64, string)) {
 		if s.Data.Exists() {
 			add(float64(f(&s.Data)), "")
+		}
+	}
+}
+
+// ofNames returns the value 1 for each name.
+func ofNames(f func(s *api.Status) []string) func(*api.Status, func(float64, string)) {
+	return func(s *api.Status, add func(float64, string)) {
+		for _, name := range f(s) {
+			add(1, name)
 		}
 	}
 }
@@ -100,23 +110,17 @@ func streamFaultValues(s *api.Status, add func(float64, string)) {
 	}
 }
 
-// expiry returns the end of a certificate, if the daemon knows one.
-func expiry(f func(s *api.Status) *api.TLSState) func(*api.Status, func(float64, string)) {
+// unixTime returns a time of a certificate, if the daemon knows it.
+func unixTime(f func(s *api.Status) time.Time) func(*api.Status, func(float64, string)) {
 	return func(s *api.Status, add func(float64, string)) {
-		if t := f(s); t != nil && !t.Expires.IsZero() {
-			add(float64(t.Expires.Unix()), "")
+		if t := f(s); !t.IsZero() {
+			add(float64(t.Unix()), "")
 		}
 	}
 }
 
-// expiryWarning returns the time from which a certificate needs a renewal, if the daemon knows one.
-func expiryWarning(f func(s *api.Status) *api.TLSState) func(*api.Status, func(float64, string)) {
-	return func(s *api.Status, add func(float64, string)) {
-		if t := f(s); t != nil && !t.Warning.From.IsZero() {
-			add(float64(t.Warning.From.Unix()), "")
-		}
-	}
-}
+// noTLS stands for a certificate that the daemon lacks.
+var noTLS = &api.TLSState{}
 
 // needsUDP reports whether a metric is about features of UDP sockets. A daemon without these has no such metric.
 func (m *metric) needsUDP() bool {
@@ -158,17 +162,9 @@ var metrics = []metric{
 		}
 	}},
 	{"evensong_daemon_flapping", "1 for each daemon that is excluded because it stalls repeatedly.", gauge, "peer",
-		func(s *api.Status, add func(float64, string)) {
-			for _, name := range s.Flapping {
-				add(1, name)
-			}
-		}},
+		ofNames(func(s *api.Status) []string { return s.Flapping })},
 	{"evensong_daemon_late", "1 for each daemon that is excluded because it answers late.", gauge, "peer",
-		func(s *api.Status, add func(float64, string)) {
-			for _, name := range s.Late {
-				add(1, name)
-			}
-		}},
+		ofNames(func(s *api.Status) []string { return s.Late })},
 	{"evensong_round_trip_seconds", "Measured round trip to each other daemon.", gauge, "peer",
 		func(s *api.Status, add func(float64, string)) {
 			for name, trip := range s.RoundTrips {
@@ -246,9 +242,9 @@ var metrics = []metric{
 	{"evensong_peer_tls", "1 if the streams between daemons have mutual TLS.", gauge, "",
 		truth(func(s *api.Status) bool { return s.PeerTLS != nil })},
 	{"evensong_peer_certificate_expiry_seconds", "End of the certificate for mutual TLS or an authority, in Unix time.",
-		gauge, "", expiry(func(s *api.Status) *api.TLSState { return s.PeerTLS })},
+		gauge, "", unixTime(func(s *api.Status) time.Time { return cmp.Or(s.PeerTLS, noTLS).Expires })},
 	{"evensong_peer_certificate_warning_seconds", "Start of the warning about such an end, in Unix time.",
-		gauge, "", expiryWarning(func(s *api.Status) *api.TLSState { return s.PeerTLS })},
+		gauge, "", unixTime(func(s *api.Status) time.Time { return cmp.Or(s.PeerTLS, noTLS).Warning.From })},
 	{"evensong_stream_up", "1 while the stream to a daemon exists. The label is its name, or else its address.",
 		gauge, "peer", ofStreams(func(x *api.Stream) int { return bit(x.Up) })},
 	{"evensong_stream_dials_total", "Attempts to open the stream to a daemon.", counter, "peer",
@@ -290,9 +286,9 @@ var metrics = []metric{
 	{"evensong_tls_handshakes_total", "TLS handshakes started.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSHandshakes })},
 	{"evensong_tls_handshake_failures_total", "TLS handshakes failed.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.TLSFailures })},
 	{"evensong_tls_certificate_expiry_seconds", "End of the TLS certificate or an authority, in Unix time.", gauge, "",
-		expiry(func(s *api.Status) *api.TLSState { return s.TLS })},
+		unixTime(func(s *api.Status) time.Time { return cmp.Or(s.TLS, noTLS).Expires })},
 	{"evensong_tls_certificate_warning_seconds", "Start of the warning about such an end, in Unix time.", gauge, "",
-		expiryWarning(func(s *api.Status) *api.TLSState { return s.TLS })},
+		unixTime(func(s *api.Status) time.Time { return cmp.Or(s.TLS, noTLS).Warning.From })},
 	{"evensong_deliveries_total", "Messages and views delivered to clients.", counter, "", one(func(s *api.Status) uint64 { return s.Clients.Deliveries })},
 	{"evensong_groups", "Groups in the cluster.", gauge, "", one(func(s *api.Status) int { return s.Clients.Groups })},
 	{"evensong_slowest_session_bytes", "Bytes queued for the slowest client.", gauge, "", one(func(s *api.Status) int {
@@ -315,11 +311,7 @@ var metrics = []metric{
 		}
 	}},
 	{"evensong_data_voter_may_stop", "1 for each voter that the quorum and the disk machines can spare.", gauge, "peer",
-		func(s *api.Status, add func(float64, string)) {
-			for _, name := range s.Data.MayStop() {
-				add(1, name)
-			}
-		}},
+		ofNames(func(s *api.Status) []string { return s.Data.MayStop() })},
 	{"evensong_data_notices", "Losses of updates at this daemon that no operator has acknowledged.", gauge, "",
 		ofData(func(d *api.DataState) int { return len(d.Notices) })},
 	{"evensong_data_damaged", "1 while the files of replicated data are damaged.", gauge, "",

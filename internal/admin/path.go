@@ -119,23 +119,17 @@ type Socket struct {
 
 // Sockets returns the admin sockets in a directory, by name and port. It does not check whether a daemon answers there.
 func Sockets(dir string) []Socket {
-	paths, err := filepath.Glob(filepath.Join(escapeGlob(dir), "*"+socketSuffix))
-	if err != nil {
-		return nil
-	}
+	entries, _ := os.ReadDir(filepath.Clean(dir)) // a missing or closed directory has no sockets for this user
 	var out []Socket
-	for _, p := range paths {
-		stem := strings.TrimSuffix(filepath.Base(p), socketSuffix)
-		i := strings.LastIndexByte(stem, '-')
-		if i < 1 {
+	for _, e := range entries {
+		stem, isSocket := strings.CutSuffix(e.Name(), socketSuffix)
+		escaped, number, _ := strings.CutLast(stem, "-")
+		name, err := url.PathUnescape(escaped)
+		port, perr := strconv.Atoi(number)
+		if !isSocket || name == "" || err != nil || perr != nil {
 			continue
 		}
-		name, err := url.PathUnescape(stem[:i])
-		port, perr := strconv.Atoi(stem[i+1:])
-		if err != nil || perr != nil {
-			continue
-		}
-		out = append(out, Socket{Name: name, Port: port, Path: join(dir, filepath.Base(p))})
+		out = append(out, Socket{Name: name, Port: port, Path: join(dir, e.Name())})
 	}
 	slices.SortFunc(out, func(a, b Socket) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), a.Port-b.Port)
@@ -153,7 +147,10 @@ func missing(runtimeDir, system string) error {
 		return fmt.Errorf("this user cannot read the directory of admin sockets %s%s; %w", dir, ofUser(dir), ErrNotOwner)
 	}
 	var others, named []string
-	candidates, _ := filepath.Glob(filepath.Join(escapeGlob(os.TempDir()), "evensong-*"))
+	candidates, _ := fs.Glob(os.DirFS(os.TempDir()), "evensong-*")
+	for i, name := range candidates {
+		candidates[i] = filepath.Join(os.TempDir(), name)
+	}
 	for _, d := range append(candidates, system) {
 		_, id, _ := strings.Cut(filepath.Base(d), "evensong-")
 		info, err := os.Lstat(d)
@@ -192,11 +189,4 @@ func ofUser(path string) string {
 		name = u.Username
 	}
 	return fmt.Sprintf(" (it belongs to user %s)", name)
-}
-
-func escapeGlob(dir string) string {
-	if runtime.GOOS == "windows" {
-		return dir
-	}
-	return strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`).Replace(dir)
 }

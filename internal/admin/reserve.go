@@ -136,19 +136,25 @@ type owedWriter struct {
 }
 
 // Write implements http.ResponseWriter. It takes the whole answer.
-func (w owedWriter) Write(b []byte) (written int, err error) {
+func (w owedWriter) Write(b []byte) (int, error) {
 	defer w.conn.yield()()
 	w.hold.Shrink(cap(b))
 	if w.guard.lacksDeadlines() && len(b) <= readBytes {
 		w.hold.Release() // the budget could not take it back from a stalled client
 	}
-	w.account.Owe(len(b))
+	return WriteOwed(w.ResponseWriter, w.account, b)
+}
+
+// WriteOwed makes bytes a debt of the client while it writes them. So the time in which the daemon encodes them never
+// counts against the client.
+func WriteOwed(to io.Writer, account *budget.Account, b []byte) (written int, err error) {
+	account.Owe(len(b))
 	for written < len(b) && err == nil {
 		var n int
-		n, err = w.ResponseWriter.Write(b[written:min(len(b), written+blockBytes)])
+		n, err = to.Write(b[written:min(len(b), written+blockBytes)])
 		written += n
-		w.account.Pay(n)
+		account.Pay(n)
 	}
-	w.account.Pay(len(b) - written)
+	account.Pay(len(b) - written)
 	return written, err
 }

@@ -22,14 +22,8 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// largeValues is a daemon whose values are larger than the buffers of a socket.
-type largeValues struct{ fake }
-
+// largeValue is larger than the buffers of a socket.
 var largeValue = make([]byte, 1<<20)
-
-func (*largeValues) Data(context.Context, datajson.Request) (datajson.Answer, error) {
-	return datajson.Answer{Outcome: datajson.Done, Bytes: largeValue}, nil
-}
 
 // Clients that do not send or read keep neither the memory nor the connections that another client needs. The server
 // lets that client wait for at most 5 s, which pass in virtual time.
@@ -51,7 +45,8 @@ func testPausedClients(t *testing.T, request string, reserves bool) {
 	const memory = 192 << 20
 	b := budget.New(memory)
 	events := history.Open("a", "", slog.New(slog.DiscardHandler))
-	s, l := serveOnPipes(t, Config{Budget: b, Events: events}, &largeValues{})
+	daemon := &fake{data: datajson.Answer{Outcome: datajson.Done, Bytes: largeValue}}
+	s, l := serveOnPipes(t, Config{Budget: b, Events: events}, daemon)
 	defer s.Close()
 	var paused []net.Conn
 	for range maxConns {

@@ -3,6 +3,7 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
 
 	"evensong/internal/proto/advice"
@@ -75,32 +76,14 @@ func (e *Error) Unwrap() error { return e.Cause }
 // Refused reports whether the daemon refused the request, rather than failed.
 func (e *Error) Refused() bool { return e.Code == CodeRefused || e.Code == CodeAuth }
 
-// HTTPStatus returns the HTTP status of the code.
-func (e *Error) HTTPStatus() int {
-	switch e.Code {
-	case CodeInvalid:
-		return 400
-	case CodeAuth:
-		return 401
-	case CodeRefused:
-		return 403
-	case CodeNotFound:
-		return 404
-	case CodeMethod:
-		return 405
-	case CodeConflict:
-		return 409
-	case CodeTooLarge:
-		return 413
-	case CodeUnavailable:
-		return 503
-	case CodeUnknown:
-		return 504
-	case CodeFull:
-		return 507
-	}
-	return 500
+// httpStatuses has the HTTP status of each code.
+var httpStatuses = map[string]int{
+	CodeInvalid: 400, CodeAuth: 401, CodeRefused: 403, CodeNotFound: 404, CodeMethod: 405, CodeConflict: 409,
+	CodeTooLarge: 413, CodeUnavailable: 503, CodeUnknown: 504, CodeFull: 507,
 }
+
+// HTTPStatus returns the HTTP status of the code.
+func (e *Error) HTTPStatus() int { return cmp.Or(httpStatuses[e.Code], 500) }
 
 // Invalid is an error about a request.
 func Invalid(next, format string, a ...any) *Error {

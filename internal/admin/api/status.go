@@ -214,12 +214,7 @@ type Member struct {
 
 // IsRunningApart reports whether a daemon is missing, although it runs.
 func (s *Status) IsRunningApart(name string) bool {
-	for _, m := range s.Missing {
-		if m.Name == name {
-			return m.Running
-		}
-	}
-	return false
+	return slices.ContainsFunc(s.Missing, func(m Member) bool { return m.Name == name && m.Running })
 }
 
 // Members is the membership, with the missing daemons.
