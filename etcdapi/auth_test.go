@@ -239,6 +239,10 @@ func TestTokens(t *testing.T) {
 	s.contains(s.post(nil, "/v3/kv/range", md["token"][0], rangeOfK), `"kvs"`)
 	s.contains(s.post(nil, "/v3/kv/range", "", rangeOfK), "user name is empty")
 	s.contains(s.post(nil, "/v3/watch", "x", `{"create_request":`+rangeOfK+`}`), "invalid auth token")
+	for _, path := range []string{"/v3/maintenance/snapshot", "/v3/election/observe"} { // refused before they read
+		s.contains(s.post(nil, path, "", "{}"), "user name is empty")
+		s.contains(s.post(nil, path, "expired", "{}"), "invalid auth token")
+	}
 
 	s.check(s.daemons[1].Close())
 	s.start(1)
@@ -256,8 +260,8 @@ func TestTokens(t *testing.T) {
 }
 
 func TestRulesOfUsers(t *testing.T) {
-	const rules = "allow open name=*\nallow change space=etcd name=bob\n"
-	s := newSite(t, map[string]string{"users": aliceSecret + bobSecret, "rules": rules + "allow read name=alice"},
+	const rules = "allow open name=*\nallow change space=etcd name=bob\nallow read name=alice"
+	s := newSite(t, map[string]string{"users": aliceSecret + bobSecret, "rules": rules},
 		plainPort+`AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = DIR/users; AccessRulesFile = DIR/rules; `+
 			"AccessControlPolicy = DENY")
 	c := s.dial(0, nil)
@@ -272,9 +276,23 @@ func TestRulesOfUsers(t *testing.T) {
 	s.want(rpctypes.ErrGRPCPermissionDenied, putting(bob, c, true))
 	s.want(rpctypes.ErrGRPCPermissionDenied, getting(bob, c))
 
+	renewing := func(ctx context.Context) func() error {
+		stream := must(pb.NewLeaseClient(c).LeaseKeepAlive(ctx))
+		return func() error {
+			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: 1})
+			return failure(stream.Recv())
+		}
+	}
+	byBob := renewing(bob)
+	s.want(nil, byBob)
+	s.want(rpctypes.ErrGRPCPermissionDenied, renewing(alice))
+	s.want(nil, byBob)
+
+	// A reload takes the rights of open streams.
 	w := watchNothing(alice, c)
-	s.write("rules", rules)
+	s.write("rules", "allow open name=*\nallow read name=bob")
 	s.reload(0)
+	s.want(rpctypes.ErrGRPCPermissionDenied, byBob)
 	s.want(rpctypes.ErrGRPCPermissionDenied, func() error { return failure(w.Recv()) })
 }
 

@@ -163,6 +163,11 @@ func TestCompressedRequests(t *testing.T) {
 func testCompressedRequests(t *testing.T) {
 	r := newVirtualRig(t)
 	compress := grpc.UseCompressor(gzip.Name)
+	watchOn(r.ctx, r.conn, watchOfPrefix("other"), compress)
+	used := r.budget().Used()
+	if used > connectionBytes+2*streamBytes {
+		t.Errorf("a compressed stream has %d bytes", used)
+	}
 	must(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Value: make([]byte, 1<<20)}, compress))
 	got := must(r.Range(r.ctx, everything(), compress)).Kvs
 	if len(got) != 1 || len(got[0].Value) != 1<<20 {
@@ -310,17 +315,6 @@ func TestCanceledCallsReturnTheirMemory(t *testing.T) {
 	}
 	all.Wait()
 	testwait.Until(t, func() bool { return r.budget().Used() == connectionBytes }, "the return of all answers")
-}
-
-func TestCompressedStreamCostsLittle(t *testing.T) { synctest.Test(t, compressedStreamCostsLittle) }
-
-func compressedStreamCostsLittle(t *testing.T) {
-	r := newVirtualRig(t, withSmallMemory)
-	watchOn(r.ctx, r.conn, watchOfPrefix("k"), grpc.UseCompressor(gzip.Name))
-	used := r.budget().Used()
-	if used > connectionBytes+2*streamBytes {
-		t.Errorf("the stream has %d bytes", used)
-	}
 }
 
 // A transaction that reads too many keys says whether it has written.

@@ -57,6 +57,14 @@ func TestJSON(t *testing.T) {
 		{"GET", "/health", ``, 200, `"health":"true"`},
 		{"GET", "/livez", ``, 200, "ok"},
 		{"GET", "/readyz", ``, 200, "ok"},
+		{"GET", "/readyz/linearizable_read", ``, 200, "ok"},
+		{"GET", "/readyz/data_corruption", ``, 200, "ok"},
+		{"GET", "/livez/serializable_read?verbose", ``, 200, "[+]serializable_read ok\nok"},
+		{"GET", "/readyz?verbose&exclude=serializable_read&exclude=unknown", ``, 200,
+			"corruption ok\n[+]linearizable_read"},
+		{"GET", "/livez/linearizable_read", ``, 404, ""},
+		{"OPTIONS", "/health", ``, 200, `"health":"true"`},
+		{"HEAD", "/readyz", ``, 200, ""},
 	} {
 		const ofCurl = "application/x-www-form-urlencoded"
 		answer := r.request(c.method, c.path, strings.NewReader(c.body), "Content-Type", ofCurl)

@@ -6,7 +6,6 @@ import (
 	"context"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -167,10 +166,4 @@ func (s *server) serveCompact(r *request, in *pb.CompactionRequest) error {
 func (s *server) update(ctx context.Context, u data.StoreUpdate) (*dataserver.Call, error) {
 	c := &dataserver.Call{Do: dataserver.CallUpdate, Update: u}
 	return c, s.do(ctx, c)
-}
-
-func setKeyValue(out *mvccpb.KeyValue, kv *data.KeyValue) *mvccpb.KeyValue {
-	out.Key, out.Value, out.Lease = kv.Key, kv.Value, kv.Lease
-	out.CreateRevision, out.ModRevision, out.Version = kv.Create, kv.Mod, kv.Version
-	return out
 }

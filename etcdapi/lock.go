@@ -296,7 +296,11 @@ func (s *server) leader(ctx context.Context, r *electionpb.LeaderRequest, at int
 	}}})
 	answer := &electionpb.LeaderResponse{Header: header}
 	if err == nil && len(out.Results[0].KVs) > 0 {
-		answer.Kv = setKeyValue(&mvccpb.KeyValue{}, &out.Results[0].KVs[0])
+		kv := &out.Results[0].KVs[0]
+		answer.Kv = &mvccpb.KeyValue{
+			Key: kv.Key, Value: kv.Value, Lease: kv.Lease,
+			CreateRevision: kv.Create, ModRevision: kv.Mod, Version: kv.Version,
+		}
 	}
 	return answer, err
 }

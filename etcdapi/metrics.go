@@ -85,8 +85,8 @@ func (s *server) collectDaemon(ctx context.Context, out series) {
 	out.counter("etcd_network_peer_received_bytes_total", "Bytes from all other daemons.", st.Packets.BytesReceived)
 	out.counter("etcd_network_peer_sent_bytes_total", "Bytes to all other daemons.", st.Packets.BytesSent)
 	if h := &st.Data.LogWriteTimes; h.Count > 0 {
-		out.histogram("etcd_disk_wal_fsync_duration_seconds", "Time to write and sync the write-ahead log.",
-			h.Count, h.Seconds, h.UpTo)
+		out.set.Histogram("etcd_disk_wal_fsync_duration_seconds", "Time to write and sync the write-ahead log.",
+			nil, h.Count, h.Seconds, h.UpTo)
 	}
 }
 
@@ -104,8 +104,8 @@ func (m *method) collect(name string, out series) {
 		}
 	}
 	if count > 0 {
-		out.histogram("grpc_server_handling_seconds", "Durations of calls, without Lock and Campaign.",
-			count, time.Duration(m.counts.took.Load()).Seconds(), upTo)
+		out.set.Histogram("grpc_server_handling_seconds", "Durations of calls, without Lock and Campaign.",
+			out.labels, count, time.Duration(m.counts.took.Load()).Seconds(), upTo)
 	}
 	for i := range m.counts.handled {
 		code := codes.Code(i)
@@ -140,8 +140,4 @@ func (s series) gauge(name, help string, v int64) {
 
 func (s series) counter(name, help string, v uint64) {
 	s.set.Counter(name, help, s.labels, float64(v))
-}
-
-func (s series) histogram(name, help string, count uint64, seconds float64, upTo map[float64]uint64) {
-	s.set.Histogram(name, help, s.labels, count, seconds, upTo)
 }

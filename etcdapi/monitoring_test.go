@@ -105,31 +105,6 @@ func testRefusedLockCounts(t *testing.T) {
 	}
 }
 
-func TestHealthPaths(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, testHealthPaths)
-}
-
-func testHealthPaths(t *testing.T) {
-	r := newVirtualRig(t)
-	r.put("k", "v")
-	for _, row := range []struct {
-		method, path string
-		code         int
-		text         string
-	}{
-		{"GET", "/readyz/linearizable_read", 200, "ok"},
-		{"GET", "/readyz/data_corruption", 200, "ok"},
-		{"GET", "/livez/serializable_read?verbose", 200, "[+]serializable_read ok\nok"},
-		{"GET", "/readyz?verbose&exclude=serializable_read&exclude=unknown", 200, "corruption ok\n[+]linearizable_read"},
-		{"GET", "/livez/linearizable_read", 404, ""},
-		{"OPTIONS", "/health", 200, `"health":"true"`},
-		{"HEAD", "/readyz", 200, ""},
-	} {
-		wantAnswer(t, r.request(row.method, row.path, nil), row.code, row.text)
-	}
-}
-
 // A check that needs no majority passes while the state is busy, and answers before a probe gives up.
 func TestCheckOfBusyState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -38,11 +38,3 @@ func TestPacer(t *testing.T) {
 		})
 	}
 }
-
-// Value.Uint64 panics if a release of Go drops the metric.
-func TestRunnableGoroutines(t *testing.T) {
-	n := runnableGoroutines()
-	if n > 1_000_000 {
-		t.Errorf("%d goroutines are runnable", n)
-	}
-}

@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 )
 
 // Each stream gets its own answers in order, also after its last request, while other streams end or never read.
@@ -92,29 +91,4 @@ func TestRenewalsHaveEqualShares(t *testing.T) {
 			t.Errorf("the update has %d renewals, want %d; running: %v", len(ids), want, q.running)
 		}
 	}
-}
-
-// Each renewal needs the right to change keys, also on a stream that a reload has overtaken.
-func TestRenewalsNeedRights(t *testing.T) {
-	const rules = "allow open name=*\nallow read name=*\n"
-	s := newSite(t, map[string]string{"users": aliceSecret + bobSecret, "rules": rules + "allow change name=bob"},
-		plainPort+`AllowedAuthMethods = "NULL PWORD"; AccessPasswordFile = DIR/users; AccessRulesFile = DIR/rules; `+
-			"AccessControlPolicy = DENY")
-	c := s.dial(0, nil)
-	renewing := func(ctx context.Context) func() error {
-		stream := must(pb.NewLeaseClient(c).LeaseKeepAlive(ctx))
-		return func() error {
-			_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: 1})
-			return failure(stream.Recv())
-		}
-	}
-	bob := s.login(c, "bob", "secret")
-	s.want(nil, putting(bob, c, false))
-	byBob := renewing(bob)
-	s.want(nil, byBob)
-	s.want(rpctypes.ErrGRPCPermissionDenied, renewing(s.login(c, "alice", "secret")))
-	s.want(nil, byBob)
-	s.write("rules", rules)
-	s.reload(0)
-	s.want(rpctypes.ErrGRPCPermissionDenied, byBob)
 }

@@ -176,16 +176,11 @@ func (r *rig) put(key, value string) int64 {
 }
 
 // fill puts at least n keys with a prefix, and returns their number.
-func (r *rig) fill(prefix string, n, valueBytes int) int {
-	return r.fillLeased(prefix, n, valueBytes, 0)
-}
-
-func (r *rig) fillLeased(prefix string, n, valueBytes int, lease int64) (count int) {
+func (r *rig) fill(prefix string, n, valueBytes int) (count int) {
 	for count < n {
 		t := &pb.TxnRequest{}
 		for range min(maxOps, 1<<20/valueBytes) {
 			put := &pb.PutRequest{Key: fmt.Appendf(nil, "%s%06d", prefix, count), Value: make([]byte, valueBytes)}
-			put.Lease = lease
 			t.Success = append(t.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 			count++
 		}

@@ -5,16 +5,11 @@ package etcdapi
 import (
 	"fmt"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"testing"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-
-	"evensong/daemon"
-	"evensong/internal/proto/update"
-	"evensong/replicated"
 )
 
 // watched is a daemon with keys, and one watcher for each hundredth key.
@@ -64,10 +59,6 @@ func compare(b *testing.B, first, second func()) {
 			times[i] = append(times[i], time.Since(start))
 		}
 	}
-	reportRatio(b, times)
-}
-
-func reportRatio(b *testing.B, times [2][]time.Duration) {
 	median := func(list []time.Duration) float64 { return float64(slices.Sorted(slices.Values(list))[len(list)/2]) }
 	b.ReportMetric(median(times[1]), "ns/op")
 	b.ReportMetric(median(times[1])/median(times[0]), "ratio")
@@ -90,24 +81,4 @@ func BenchmarkTenfold(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) { compare(b, func() { c.call(small) }, func() { c.call(large) }) })
 	}
-}
-
-// BenchmarkPeek compares a thousand reads of a key of etcd's clients with those of a key in another map.
-func BenchmarkPeek(b *testing.B) {
-	r := newRig(b, func(c *daemon.Config) { c.Listen = []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")} })
-	r.put("key", "value")
-	space := must(replicated.Open(r.ctx, r.ListenAddrs()[0].String(), update.StoreSpace, replicated.WithCodec(replicated.Raw{})))
-	defer space.Close()
-	reads := func(name string) func() {
-		m := must(replicated.OpenMap[string](r.ctx, space, name))
-		if name != update.StoreMap {
-			must(0, m.Put(r.ctx, "key", "value"))
-		}
-		return func() {
-			for range 1000 {
-				must(m.Peek("key"))
-			}
-		}
-	}
-	compare(b, reads("other"), reads(update.StoreMap))
 }

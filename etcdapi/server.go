@@ -57,13 +57,12 @@ type server struct {
 	log      *slog.Logger
 	memberID uint64
 	watching *watching
-	dumping  *dumping
 	grpc     *grpc.Server
 	methods  map[string]*method
 	logins   logins
 	auth     atomic.Pointer[data.Auth] // as of the last status; only for tokens, since the data checks the rights
 
-	acceptLog, loginLog, refusalLog, fullLog logLimit
+	acceptLog, loginLog, refusalLog, fullLog, snapshotLog, staleDumpLog logLimit
 
 	wireLog sync.Once // see checkWire
 
@@ -71,14 +70,15 @@ type server struct {
 	began     time.Time        // durations since then need only the monotonic clock
 	wallClock func() time.Time // for the time in tokens; tests let it jump
 
-	budget                *budget.Budget
-	shared                *budget.Account     // for events that many connections share
-	reads, updates, scans *semaphore.Weighted // see calls.go
-	largeUpdates          *semaphore.Weighted // in place of updates, for those above etcd's default limit
-	encoding              atomic.Int32        // counts the spans and large JSON answers that the daemon encodes
-	gate                  updateGate
-	waiters               sync.Pool
-	runnable              func() uint64 // for the pacers; tests in virtual time replace it
+	budget                  *budget.Budget
+	shared                  *budget.Account     // for events that many connections share
+	reads, updates, scans   *semaphore.Weighted // see calls.go
+	largeUpdates            *semaphore.Weighted // in place of updates, for those above etcd's default limit
+	dumpView, snapshotFiles *semaphore.Weighted // the turns of the calls that read the whole store
+	encoding                atomic.Int32        // counts the spans and large JSON answers that the daemon encodes
+	gate                    updateGate
+	waiters                 sync.Pool
+	runnable                func() uint64 // for the pacers; tests in virtual time replace it
 
 	status     atomic.Pointer[portStatus] // the last one; see status.go
 	isTrimming atomic.Bool                // see trim.go
@@ -117,7 +117,8 @@ func newServer(ctx context.Context, p *setup.EtcdPort, b *budget.Budget) *server
 		largeUpdates: semaphore.NewWeighted(data.MaxLargeUpdate),
 		scans:        semaphore.NewWeighted(mostScans),
 		watching:     newWatching(), began: time.Now(), wallClock: time.Now,
-		dumping: newDumping(), runnable: runnableGoroutines,
+		dumpView: semaphore.NewWeighted(1), snapshotFiles: semaphore.NewWeighted(mostSnapshots),
+		runnable: runnableGoroutines,
 	}
 	s.waiters.New = newWaiter
 	s.auth.Store(&data.Auth{})

@@ -69,13 +69,6 @@ func testLeaseService(t *testing.T) {
 	r := newVirtualRig(t)
 	id := r.lease()
 	must(r.Put(r.ctx, &pb.PutRequest{Key: []byte("k"), Lease: id}))
-	renewals := must(r.LeaseKeepAlive(r.ctx))
-	for lease, want := range map[int64]int64{id: 600, id + 1: 0} {
-		_ = renewals.Send(&pb.LeaseKeepAliveRequest{ID: lease})
-		if got := must(renewals.Recv()); got.TTL != want {
-			t.Errorf("a renewal answers %v, want the TTL %d", got, want)
-		}
-	}
 	if l := must(r.LeaseTimeToLive(r.ctx, &pb.LeaseTimeToLiveRequest{ID: id, Keys: true})); len(l.Keys) != 1 {
 		t.Errorf("the lease is %v", l)
 	}
@@ -102,10 +95,6 @@ func testOtherServices(t *testing.T) {
 	if len(members) != 1 || members[0].ClientURLs[0] != r.EtcdURL() || st.Leader != members[0].ID ||
 		st.Version != "3.7.0" {
 		t.Errorf("the members are %v, and the status is %v", members, st)
-	}
-	must(m.Defragment(r.ctx, &pb.DefragmentRequest{}))
-	if alarms := must(m.Alarm(r.ctx, &pb.AlarmRequest{})).Alarms; len(alarms) > 0 {
-		t.Errorf("the alarms are %v", alarms)
 	}
 	check := must(grpc_health_v1.NewHealthClient(r.conn).Check(r.ctx, &grpc_health_v1.HealthCheckRequest{}))
 	if check.Status != grpc_health_v1.HealthCheckResponse_SERVING {

@@ -36,14 +36,14 @@ const snapshotPatience = time.Minute
 // Snapshot sends the keys, leases, users and roles as a snapshot of etcd.
 func (s *server) Snapshot(_ *pb.SnapshotRequest, stream pb.Maintenance_SnapshotServer) error {
 	ctx := stream.Context()
-	err := acquire(ctx, s.dumping.files, 1)
+	err := acquire(ctx, s.snapshotFiles, 1)
 	if err != nil {
 		return err
 	}
 	f := &snapshotFile{dir: cmp.Or(s.Host.Config().StateDir, os.TempDir())}
 	end := sync.OnceFunc(func() {
 		f.close(s.open)
-		s.dumping.files.Release(1)
+		s.snapshotFiles.Release(1)
 	})
 	defer func() { go end() }() // the client need not wait until the file's space is free
 	var header *pb.ResponseHeader
@@ -115,7 +115,7 @@ func (s *server) snapshotError(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return clientError(context.Cause(ctx))
 	}
-	if s.dumping.failureLog.allows(time.Second) {
+	if s.snapshotLog.allows(time.Second) {
 		s.log.Warn("the port for etcd's clients cannot write a snapshot", "reason", err.Error())
 	}
 	// Clients would repeat the call after Unavailable.

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"time"
 
-	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -23,25 +22,13 @@ import (
 // dumpBytes covers the buffers of a dump's reader, and one transaction of bbolt.
 const dumpBytes = 16 << 20
 
-// dumping has the turns of the calls that read the whole store. Further calls wait.
-type dumping struct {
-	view  *semaphore.Weighted
-	files *semaphore.Weighted // see mostSnapshots
-
-	failureLog, staleLog logLimit
-}
-
-func newDumping() *dumping {
-	return &dumping{view: semaphore.NewWeighted(1), files: semaphore.NewWeighted(mostSnapshots)}
-}
-
 // withDump calls use with a call that has a dump. The memory suffices for a revision; zero is the present one.
 func (s *server) withDump(ctx context.Context, revision int64, use func(*dataserver.Call) error) error {
-	err := acquire(ctx, s.dumping.view, 1)
+	err := acquire(ctx, s.dumpView, 1)
 	if err != nil {
 		return err
 	}
-	defer s.dumping.view.Release(1)
+	defer s.dumpView.Release(1)
 	c, err := s.askDump(ctx)
 	if err != nil {
 		return err
@@ -66,7 +53,7 @@ func (s *server) askDump(ctx context.Context) (*dataserver.Call, error) {
 		return nil, err
 	}
 	c := &dataserver.Call{Do: dataserver.CallDump, Need: dataserver.NeedAdmin, Stale: s.status.Load().isCutOff}
-	if c.Stale && s.dumping.staleLog.allows(time.Second) {
+	if c.Stale && s.staleDumpLog.allows(time.Second) {
 		s.log.Warn("the port for etcd's clients has no quorum, so its snapshots and hashes can lack the last writes")
 	}
 	c.Pass, err = s.authorize(ctx, access.Read) // the client can have lost its rights during a wait

@@ -277,13 +277,3 @@ func TestSnapshotWithUsersNeedsRightToChange(t *testing.T) {
 	s.want(rpctypes.ErrGRPCPermissionDenied, saving(alice))
 	s.want(nil, saving(bob))
 }
-
-// A method can refuse a call before it has read the request. The answer in JSON must still have the reason.
-func TestRefusedStreamsInJSON(t *testing.T) {
-	s := newSite(t, map[string]string{"users": aliceSecret}, passwordsOnly)
-	s.want(rpctypes.ErrGRPCUserEmpty, getting(s.ctx, s.dial(0, nil)))
-	for _, path := range []string{"/v3/maintenance/snapshot", "/v3/election/observe"} {
-		s.contains(s.post(nil, path, "", "{}"), "user name is empty")
-		s.contains(s.post(nil, path, "expired", "{}"), "invalid auth token")
-	}
-}

@@ -153,9 +153,7 @@ func (w *watchSender) send(c *dataserver.Call, n *dataserver.Notice) error {
 	if n.Refusal != nil {
 		reason = w.callError(w.ctx, c, n.Refusal).Error()
 	}
-	if reason != "" {
-		b = append(appendLength(b, 6, len(reason)), reason...)
-	}
+	b = appendBytes(b, 6, []byte(reason))
 	w.users.Add(1)
 	return w.request.sendEncoded(b, nil, w.released)
 }
