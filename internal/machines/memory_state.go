@@ -212,9 +212,9 @@ func (s *states) compare(machine any, from *snapshot) error {
 	if again.sum() == from.info.Hash || mayBeReordered {
 		return nil
 	}
-	var b bytes.Buffer
-	err = statecodec.SaveValues(s.codec, machine, &b)
-	if err == nil && statecodec.EqualJSON(b.Bytes(), bytes.Join(from.pieces, nil)) {
+	whole := newSnapshot(true)
+	err = statecodec.SaveValues(s.codec, machine, whole)
+	if err == nil && statecodec.EqualJSON(bytes.Join(whole.pieces, nil), bytes.Join(from.pieces, nil)) {
 		return nil
 	}
 	advice := "let the methods that decode its JSON restore all that was encoded"

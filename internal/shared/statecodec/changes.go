@@ -21,7 +21,7 @@ type Changes struct {
 // the main bytes in pieces.
 func (o Outline) Changes(stored Outline, main [][]byte, table []byte) Changes {
 	changes := Changes{Stored: stored}
-	missing := o.missing(stored)
+	missing := o.Lacks(stored)
 	if stored != nil && len(missing) == 0 {
 		return changes
 	}
@@ -38,7 +38,7 @@ func (o Outline) Changes(stored Outline, main [][]byte, table []byte) Changes {
 	case stored == nil:
 		s.tableNames(table)
 	default: // without JSON, all fields count as filled
-		for title := range missing {
+		for _, title := range missing {
 			s.lost[title] = true
 		}
 	}

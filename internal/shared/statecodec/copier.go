@@ -3,7 +3,6 @@
 package statecodec
 
 import (
-	"encoding"
 	"encoding/json"
 	jsonv2 "encoding/json/v2"
 	"maps"
@@ -109,9 +108,7 @@ var addressTypes = []reflect.Type{
 
 // hasOwnDecoder reports whether JSON may leave the decoding of a type to a method.
 func hasOwnDecoder(t reflect.Type) bool {
-	p := reflect.PointerTo(t)
-	return p.Implements(reflect.TypeFor[json.Unmarshaler]()) || p.Implements(reflect.TypeFor[jsonv2.UnmarshalerFrom]()) ||
-		p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
+	return hasDecoder(t) || reflect.PointerTo(t).Implements(reflect.TypeFor[jsonv2.UnmarshalerFrom]())
 }
 
 // detach gives the variable to, which was assigned from from, memory of its own. It returns the size of that memory.

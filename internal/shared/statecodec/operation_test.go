@@ -134,22 +134,3 @@ func FuzzOutline(f *testing.F) {
 		}
 	})
 }
-
-func BenchmarkEncodeOperation(b *testing.B) {
-	type payment struct {
-		From, To, Note string
-		Amount         int
-	}
-	p := payment{From: "ada", To: "ben", Amount: 30}
-	b.Run("JSON", func(b *testing.B) {
-		for b.Loop() {
-			_, _ = Encode(JSON{}, p)
-		}
-	})
-	b.Run("marked", func(b *testing.B) {
-		operations := NewOperations[payment](JSON{})
-		for b.Loop() {
-			_, _ = operations.Encode(p, 1000)
-		}
-	})
-}

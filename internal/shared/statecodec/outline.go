@@ -133,11 +133,6 @@ func (p *part) title(field string) string { return strings.TrimPrefix(p.Name+"."
 
 // Lacks returns the sorted titles of the fields that only the other type has. They begin with the struct's name in o.
 func (o Outline) Lacks(other Outline) []string {
-	return slices.Sorted(maps.Keys(o.missing(other)))
-}
-
-// missing returns the titles for Lacks as a set.
-func (o Outline) missing(other Outline) map[string]bool {
 	if o == nil || other == nil {
 		return nil
 	}
@@ -160,5 +155,5 @@ func (o Outline) missing(other Outline) map[string]bool {
 			}
 		}
 	}
-	return titles
+	return slices.Sorted(maps.Keys(titles))
 }

@@ -235,7 +235,7 @@ func TestRandomStates(t *testing.T) {
 					t.Fatalf("RESTORE: seed %d, operation %d: %v\n%s\n%s", seed, number, s.Unrecorded, got, want)
 				}
 			}
-			var values bytes.Buffer
+			var values bufferSink
 			err := SaveValues(JSON{}, copies[1+turn], &values)
 			if err != nil || !bytes.Equal(values.Bytes(), original.Bytes) {
 				t.Fatalf("VALUES: seed %d, operation %d: %v\n%s\n%s", seed, number, err, &values, original.Bytes)

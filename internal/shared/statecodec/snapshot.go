@@ -39,17 +39,17 @@ func IsCustom(codec Codec, machine any) bool {
 }
 
 // Save writes the main bytes of a snapshot, and returns the rest.
-func Save(codec Codec, machine any, w io.Writer) (Side, error) {
+func Save(codec Codec, machine any, w Sink) (Side, error) {
 	return save(codec, machine, w, true)
 }
 
 // SaveValues writes the same bytes as Save, and makes no table.
-func SaveValues(codec Codec, machine any, w io.Writer) error {
+func SaveValues(codec Codec, machine any, w Sink) error {
 	_, err := save(codec, machine, w, false)
 	return err
 }
 
-func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err error) {
+func save(codec Codec, machine any, w Sink, wantsSide bool) (side Side, err error) {
 	defer Catch(&err)
 	switch m := machine.(type) {
 	case Freezer:
@@ -57,21 +57,13 @@ func save(codec Codec, machine any, w io.Writer, wantsSide bool) (side Side, err
 	case snapshotter:
 		return side, m.Snapshot(w)
 	}
-	var main []byte
-	var g *graph
-	sink, isSink := w.(Sink)
-	switch {
-	case IsCustom(codec, machine):
-		main, err = codec.Marshal(machine)
-	case isSink:
-		g, err = writeState(machine, sink)
-	default:
-		main, g, err = encodeState(machine)
+	if IsCustom(codec, machine) {
+		main, err := codec.Marshal(machine)
+		_, _ = w.Write(main)
+		return side, err
 	}
-	if err == nil && len(main) > 0 {
-		_, err = w.Write(main)
-	}
-	if err != nil || g == nil || !wantsSide {
+	g, err := writeState(machine, w)
+	if err != nil || !wantsSide {
 		return side, err
 	}
 	return g.side()
@@ -108,7 +100,7 @@ func LoadDefault(t reflect.Type, main, table []byte) (machine any) {
 	if checkFields(t, false, nil, map[reflect.Type]bool{}) != nil || decodeState(state, main, table, maxSpare) != nil {
 		return nil
 	}
-	again, _, err := encodeState(state.Interface())
+	again, err := encodeState(state.Interface())
 	if err != nil || !bytes.Equal(main, again) {
 		return nil
 	}

@@ -16,14 +16,14 @@ const (
 	maxRepetition = 8
 )
 
-// encodeState returns the main bytes of a state with the default codec, and the graph for its table.
-func encodeState(machine any) ([]byte, *graph, error) {
+// encodeState returns the main bytes of a state with the default codec.
+func encodeState(machine any) ([]byte, error) {
 	var main bufferSink
-	g, err := writeState(machine, &main)
-	return main.Bytes(), g, err
+	_, err := writeState(machine, &main)
+	return main.Bytes(), err
 }
 
-// writeState is encodeState for an empty sink.
+// writeState is encodeState for an empty sink. It returns the graph for the table.
 func writeState(machine any, w Sink) (*graph, error) {
 	s := schemaOf(reflect.TypeOf(machine))
 	if s.isFlat {
@@ -107,12 +107,12 @@ func decodeState(v reflect.Value, main, table []byte, spare int) error {
 // patchChecked refuses a table that changes the JSON of a state. That happens if a method UnmarshalJSON has moved
 // values, so that the table would join the wrong ones.
 func patchChecked(e *editor, v reflect.Value, main []byte) error {
-	before, _, errBefore := encodeState(v.Interface())
+	before, errBefore := encodeState(v.Interface())
 	err := e.run(v)
 	if err != nil {
 		return err
 	}
-	after, _, errAfter := encodeState(v.Interface())
+	after, errAfter := encodeState(v.Interface())
 	keepsValues := bytes.Equal(main, after) || bytes.Equal(before, after) || EqualJSON(before, after)
 	if !keepsValues {
 		return errors.New("a method UnmarshalJSON changes values that are shared, or not valid UTF-8; " +

@@ -79,7 +79,7 @@ type Snapshot struct {
 }
 
 func take(codec Codec, machine any) (Snapshot, error) {
-	var b bytes.Buffer
+	var b bufferSink
 	side, err := Save(codec, machine, &b)
 	return Snapshot{b.Bytes(), side}, err
 }

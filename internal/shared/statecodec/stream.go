@@ -8,8 +8,8 @@ import (
 	"reflect"
 )
 
-// A Sink is a writer that never fails. Save and SaveValues stream the JSON of a state into it. For any other writer
-// they buffer the JSON, because the last value can still turn out to have none.
+// A Sink is a writer that never fails. Save and SaveValues stream the JSON of a state into it, and rewind it if
+// a later value turns out to have none.
 type Sink interface {
 	io.Writer
 	// Rewind discards all that was written.
