@@ -63,20 +63,6 @@ const (
 	haltTime = 5 * time.Second
 )
 
-// prepare checks the arguments, and takes over the streams. It closes them if it fails.
-func (r *diskRun) prepare(typeError error) (err error) {
-	err = typeError
-	if err == nil && r.version < 0 {
-		err = fmt.Errorf("the method Version returns %d; use 0 or more", r.version)
-	}
-	if err == nil {
-		r.endpoint, err = snapstream.New(r.config.Listener, r.config.Dial)
-	} else {
-		_ = r.config.Listener.Close()
-	}
-	return err
-}
-
 // open starts the run, and waits until a copy is ready.
 func (r *diskRun) open(ctx context.Context) error {
 	r.opened, r.done = make(chan struct{}), make(chan struct{})
@@ -251,8 +237,16 @@ func OpenDisk[Op, R any](ctx context.Context, s *Space, name string, store diskS
 	r.version = versionOf(store)
 	r.shape = shapeOf(r.version, reflect.TypeFor[R]())
 	r.outline = o.operations.Outline
-	err := r.prepare(cmp.Or(statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()),
-		statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]())))
+	err := cmp.Or(statecodec.CheckValues(codec, reflect.TypeFor[Op](), reflect.TypeFor[R]()),
+		statecodec.CheckStoreMethods(reflect.TypeOf(store), reflect.TypeFor[Op]()))
+	if err == nil && r.version < 0 {
+		err = fmt.Errorf("the method Version returns %d; use 0 or more", r.version)
+	}
+	if err != nil {
+		_ = config.Listener.Close()
+		return o, err
+	}
+	r.endpoint, err = snapstream.New(config.Listener, config.Dial) // it takes over the listener
 	if err == nil {
 		o.run, err = r, r.open(ctx)
 	}

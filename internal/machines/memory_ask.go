@@ -56,10 +56,7 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 			r.Error = err.Error()
 		}
 	}
-	writes, err := f.replyWrites(answerKey(strings.TrimPrefix(key, questionKey), rank), r)
-	if err != nil {
-		return
-	}
+	writes := f.replyWrites(answerKey(strings.TrimPrefix(key, questionKey), rank), r)
 	f.spawn(func() {
 		open := []update.Check{{Kind: update.Log, Object: f.name, Key: key, Version: at}}
 		_, _ = f.space.host.Transact(f.space.ctx, open, writes) // without a majority, the question ends too
@@ -70,13 +67,13 @@ func (f *machineCopy) answer(key string, at uint64, q *question, missed bool) {
 const maxAskBytes = update.MaxSmallValue
 
 // replyWrites returns the writes that store a reply.
-func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write, err error) {
+func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write) {
 	write := func(key string, value []byte) update.Write {
 		object := f.name + update.AnswersSuffix
 		return update.Write{Do: update.WriteEphemeral, Kind: update.Log, Object: object, Key: key, Value: value}
 	}
-	value, err := json.Marshal(&r)
-	if err == nil && len(value) > maxAskBytes {
+	value, _ := json.Marshal(&r) // a reply has only bytes, strings and booleans
+	if len(value) > maxAskBytes {
 		n := len(r.Answer)
 		short := reply{Error: fmt.Sprintf("the encoded answer has %d bytes; return at most %d", n, maxAskBytes)}
 		switch {
@@ -87,9 +84,9 @@ func (f *machineCopy) replyWrites(key string, r reply) (writes []update.Write, e
 			short.Error = fmt.Sprintf("the encoded answer has %d bytes; update the program that asks", n)
 			writes = append(writes, write(key+largeSuffix, r.Answer))
 		}
-		value, err = json.Marshal(&short)
+		value, _ = json.Marshal(&short)
 	}
-	return append(writes, write(key, value)), err
+	return append(writes, write(key, value))
 }
 
 func answerKey(name string, rank int) string { return fmt.Sprintf("%s/%06d", name, rank) }
@@ -117,10 +114,8 @@ func (f *machineCopy) Ask(ctx context.Context, q []byte) ([][]byte, error) {
 			return nil, errors.New("no program with the right to change the space has a copy")
 		}
 		name := fmt.Sprintf("%016x", rand.Uint64())
-		value, err := json.Marshal(&question{programs, q})
-		if err != nil {
-			return nil, err
-		}
+		// A question has only strings and bytes.
+		value, _ := json.Marshal(&question{programs, q})
 		if len(value) > maxAskBytes { // it travels as base64, beside the names of the programs
 			rest := len(value) - base64.StdEncoding.EncodedLen(len(q))
 			return nil, fmt.Errorf("the encoded question has %d bytes; use at most %d", len(q), (maxAskBytes-rest)/4*3)

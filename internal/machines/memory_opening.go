@@ -349,11 +349,7 @@ func (f *machineCopy) awaitInitialState(ctx context.Context) error {
 
 // announce tells the other programs that this one has a copy. same is a result of f.same.
 func (f *machineCopy) announce(ctx context.Context, same []update.Check) error {
-	own, err := f.ownEntry()
-	if err != nil {
-		return err
-	}
-	w := []update.Write{own}
+	w := []update.Write{f.ownEntry()}
 	isFirst := same[0].Version == 0
 	if isFirst {
 		first, err := f.first()
@@ -365,7 +361,7 @@ func (f *machineCopy) announce(ctx context.Context, same []update.Check) error {
 			w = append(w, f.permit())
 		}
 	}
-	_, err = f.space.host.Transact(ctx, same, w)
+	_, err := f.space.host.Transact(ctx, same, w)
 	if f.why() != nil { // leave may have come first
 		f.spawn(func() { f.space.insist(nil, []update.Write{f.removeEntry()}) })
 	}

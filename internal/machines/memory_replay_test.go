@@ -449,9 +449,9 @@ func TestLargeReplies(t *testing.T) {
 		{reply{Error: long}, reply{Error: long[:1000]}},
 	} {
 		a := &answers{got: map[string][]byte{}}
-		writes, err := f.replyWrites("k", row.sent)
 		var got *reply
-		for _, w := range slices.Backward(writes) {
+		var err error
+		for _, w := range slices.Backward(f.replyWrites("k", row.sent)) {
 			if got != nil || err != nil || len(w.Value) > maxAskBytes {
 				t.Fatalf("an early reply, a write of %d bytes, or %v", len(w.Value), err)
 			}

@@ -226,18 +226,14 @@ func (f *machineCopy) store(s *snapshot) error {
 	if err := f.agree(ctx, p); err != nil {
 		return err
 	}
-	valid, err := f.valid(s)
-	if err != nil {
-		return err
-	}
 	old := f.dropPieces(0, p)
 	trim := f.entry(update.WriteTrim, update.PositionKey(0), nil)
 	trim.End = update.PositionKey(p + 1)
-	valid = append(valid, old)
+	valid := append(f.valid(s), old)
 	for _, key := range []string{update.WriterKey, update.WantedKey, update.RequestKey, update.ReportKey} {
 		valid = append(valid, f.entry(update.WriteDelete, key, nil))
 	}
-	_, err = f.space.host.Transact(ctx, mine, append(valid, trim))
+	_, err := f.space.host.Transact(ctx, mine, append(valid, trim))
 	return err
 }
 
@@ -249,10 +245,10 @@ func (f *machineCopy) piece(at uint64, i int, value []byte) update.Write {
 }
 
 // valid returns the writes that make a snapshot valid.
-func (f *machineCopy) valid(s *snapshot) ([]update.Write, error) {
-	info, err := json.Marshal(&s.info)
+func (f *machineCopy) valid(s *snapshot) []update.Write {
+	info, _ := json.Marshal(&s.info) // it has only strings and numbers
 	head := update.Write{Do: update.WritePut, Kind: update.Log, Object: f.name + update.SnapshotSuffix, Key: update.HeadKey, Value: info}
-	return []update.Write{head, f.entry(update.WritePut, update.BaseKey, info)}, err
+	return []update.Write{head, f.entry(update.WritePut, update.BaseKey, info)}
 }
 
 // maxFirst is the size of a first snapshot that fits into one transaction with its description.
@@ -281,8 +277,7 @@ func (f *machineCopy) first() (writes []update.Write, err error) {
 	for i, piece := range s.allPieces() {
 		writes = append(writes, f.piece(s.info.Position, i, piece))
 	}
-	valid, err := f.valid(s)
-	return append(writes, valid...), err
+	return append(writes, f.valid(s)...), nil
 }
 
 // fetch reads the newest snapshot.

@@ -4,6 +4,7 @@ package machines
 
 import (
 	"cmp"
+	"context"
 	"math"
 	"slices"
 	"strings"
@@ -28,11 +29,16 @@ type queue struct {
 	bytes   int
 	copied  int           // the part of bytes that came with the last new copy; it does not mean that Apply is slow
 	ready   chan struct{} // has an element if something waits
-	ended   chan struct{}
-	err     error // why it has ended
+
+	ended <-chan struct{} // closes with life
+	life  context.Context // its cause says why the queue has ended
+	stop  context.CancelCauseFunc
 }
 
-func newQueue() queue { return queue{ready: make(chan struct{}, 1), ended: make(chan struct{})} }
+func newQueue() queue {
+	life, stop := context.WithCancelCause(context.Background())
+	return queue{ready: make(chan struct{}, 1), ended: life.Done(), life: life, stop: stop}
+}
 
 func (q *queue) Begin() {
 	q.lock.Lock()
@@ -141,21 +147,5 @@ func (q *queue) take() []logEntry {
 	}
 }
 
-func (q *queue) stop(err error) {
-	q.lock.Lock()
-	defer q.lock.Unlock()
-	if q.err == nil {
-		q.err = err
-		close(q.ended)
-	}
-}
-
 // why is the error that ended the queue.
-func (q *queue) why() error {
-	select {
-	case <-q.ended:
-		return q.err
-	default:
-		return nil
-	}
-}
+func (q *queue) why() error { return context.Cause(q.life) }

@@ -112,11 +112,11 @@ func (r *programs) own() program {
 }
 
 // ownEntry returns the write of this program's entry.
-func (f *machineCopy) ownEntry() (update.Write, error) {
+func (f *machineCopy) ownEntry() update.Write {
 	f.mu.RLock()
 	defer f.mu.RUnlock()
-	value, err := json.Marshal(f.replay.own())
-	return f.entry(update.WriteEphemeral, update.CopyKey+f.replay.self, value), err
+	value, _ := json.Marshal(f.replay.own()) // it has only strings, numbers and booleans
+	return f.entry(update.WriteEphemeral, update.CopyKey+f.replay.self, value)
 }
 
 // proposal is the version of the rules for the next operation. It does not wait until the programs have renewed their
