@@ -82,10 +82,7 @@ func (s *Space) lead(ctx context.Context, c claim, f func(context.Context, Token
 		return false, c.wrap(err)
 	}
 	defer end()
-	value, err := json.Marshal(s.holders.name)
-	if err != nil {
-		return false, c.wrap(err)
-	}
+	value, _ := json.Marshal(s.holders.name) // it is a string
 	join := s.join
 	if c.try {
 		join = s.joinEmpty

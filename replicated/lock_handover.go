@@ -101,10 +101,7 @@ var errUnderWay = fmt.Errorf("a handover is under way: %w", ErrHeld)
 // request keeps a wish until the outcome is known. The wish is ephemeral, so it also ends if this program dies.
 func (h *handover) request(ctx context.Context) error {
 	s := h.space
-	value, err := json.Marshal(h.successor.key)
-	if err != nil {
-		return err
-	}
+	value, _ := json.Marshal(h.successor.key) // it is a string
 	all := s.followWishes()
 	wish := &entrant{roster: all.roster, key: h.wishKey(h.leader), stop: s.keepSession()}
 	// A call with an unknown outcome deletes the key, and the daemons protect only the wishes of other programs.
@@ -116,7 +113,7 @@ func (h *handover) request(ctx context.Context) error {
 	defer all.own.Delete(wish.key)
 	isOnly := []update.Check{{Kind: update.Map, Object: wishMap, Key: wish.key}}
 	op := &operation{verb: transact, inner: true, checks: isOnly, writes: wish.put(value)}
-	_, err = s.try(ctx, op)
+	_, err := s.try(ctx, op)
 	if err == nil {
 		defer wish.leave(ctx)
 		return h.await(ctx)

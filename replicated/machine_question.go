@@ -60,10 +60,7 @@ func Ask[M interface {
 		}
 		answers = append(answers, a)
 	}
-	if err != nil {
-		err = fmt.Errorf("ask state machine %q: %w", o.name, err)
-	}
-	return answers, err
+	return answers, prefixed(err, "ask state machine %q", o.name)
 }
 
 // IncompleteError means that the context of [Ask] ended before all programs had answered.

@@ -147,6 +147,8 @@ func (s *Space) isBehind() bool {
 
 // endSession notes that the registration has ended, and ephemeral entries with it. The caller holds the lock.
 func (s *Space) endSession() {
+	s.window, s.scout = window{}, scout{}
+	s.client, s.id, s.last, s.confirmed = 0, 0, 0, 0
 	s.keepalive.asked, s.keepalive.until = time.Time{}, time.Time{}
 	s.keepalive.gapEnd = 0
 	s.tellSession()
