@@ -33,23 +33,16 @@ type largeUser struct {
 	machine *replicated.Object[*byteCount, string, int]
 }
 
-func newLargeUser(t *testing.T, space *replicated.Space) *largeUser {
+func largeUserAt(t *testing.T, d *daemon.Daemon) *largeUser {
 	u := &largeUser{T: t}
-	var err error
+	space, err := d.Open(t.Context(), "large")
+	u.want(err, "")
 	t.Cleanup(func() { _ = space.Close() })
 	u.files, err = replicated.OpenMap[string](t.Context(), space, "files")
 	u.want(err, "")
 	u.machine, err = replicated.OpenMachine(t.Context(), space, "count", func() *byteCount { return new(byteCount) })
 	u.want(err, "")
 	return u
-}
-
-func largeUserAt(t *testing.T, d *daemon.Daemon) *largeUser {
-	space, err := d.Open(t.Context(), "large")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return newLargeUser(t, space)
 }
 
 // want checks a part of an error's text. The empty text stands for success.

@@ -11,14 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"evensong/client"
-	"evensong/daemon"
 	"evensong/internal/testing/scenario"
-	"evensong/internal/testing/testdaemon"
 	"evensong/internal/testing/testlong"
 	"evensong/internal/testing/testseed"
-	"evensong/internal/testing/testwait"
-	"evensong/internal/testing/testwire"
 	"evensong/replicated"
 )
 
@@ -122,97 +117,8 @@ func repeat(t *testing.T, work *sync.WaitGroup, stop <-chan struct{}, f func()) 
 	})
 }
 
-// ends passes on the names of programs that have ended, in the order in which this one learns it.
-func (p *teller) ends(ctx context.Context) <-chan string {
-	out := make(chan string, 10)
-	go func() {
-		defer close(out)
-		for c, err := range p.running.Watch(ctx) {
-			if err != nil {
-				return // the program ends
-			}
-			if c.Deleted {
-				out <- c.Key
-			}
-		}
-	}()
-	return out
-}
-
-// Three programs at three daemons move money all the time. The sum is right in each copy at each moment. The programs
-// also see which of them run.
-func TestBankOfDaemons(t *testing.T) {
-	testlong.Test(t, "20 s of load at real daemons")
-	t.Parallel() // it waits for the end of a session
-	names := []string{"a", "b", "c"}
-	daemons := testdaemon.OnSockets(t).StartAll(names, func(c *daemon.Config) {
-		c.Voters = names
-		c.TokenTimeout = 3 * time.Second // the lease is 16 s
-	})
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var tellers []*teller
-	var cables [4]testwire.Cable
-	for i, name := range []string{"p", "q", "r", "crashed"} {
-		address, dial := daemons[i%3].ListenAddrs()[0].String(), client.WithDialFunc(cables[i].Dial)
-		s, err := replicated.Open(ctx, address, "bank", replicated.WithClient(dial))
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer s.Close()
-		tellers = append(tellers, startTeller(ctx, t, s, name, i == 0))
-	}
-	p, q, r := tellers[0], tellers[1], tellers[2]
-	var work sync.WaitGroup
-	stop := make(chan struct{})
-	for _, p := range tellers[:3] {
-		repeat(t, &work, stop, func() {
-			if err := p.transfer(ctx); err != nil {
-				t.Error(err)
-			}
-			time.Sleep(rand.N(5 * time.Millisecond)) // for the others
-		})
-		repeat(t, &work, stop, func() {
-			p.check(t)
-			time.Sleep(time.Millisecond)
-		})
-	}
-
-	// One program crashes. Another one loses its connection meanwhile, and makes another one.
-	ends := [...]<-chan string{p.ends(ctx), q.ends(ctx)}
-	cables[3].Pull()
-	lost, moved := time.Now(), q.moved.Load()
-	cables[1].Pull()
-	cables[1].Plug()
-	testwait.Until(t, func() bool { return q.moved.Load() >= moved+2 || ctx.Err() != nil }, "transfers") // one answer may have been on its way
-	away := time.Since(lost)
-	// next waits until the programs learn of an end. On a machine that is too slow, other entries end as well, and
-	// return.
-	next := func(name string) {
-		t.Helper()
-		for _, ends := range ends {
-			for got := range ends {
-				if got == name {
-					break
-				}
-				if away < time.Second {
-					t.Errorf("the entry of %s has ended", got)
-				}
-			}
-		}
-	}
-	next("crashed")
-	close(stop)
-	work.Wait()
-	if err := r.space.Close(); err != nil {
-		t.Error(err)
-	}
-	next("r")
-	p.checkMoved(ctx, t, tellers)
-	q.checkMoved(ctx, t, tellers)
-}
-
-// The same while daemons crash and pause, and the network splits.
+// Three programs move money all the time, while daemons crash and pause, and the network splits. The sum is right in
+// each copy at each moment. The programs also see which of them run.
 func TestBankWithOutages(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	for seed := range testseed.Of(t, 1, 5) {

@@ -60,9 +60,19 @@ func TestEphemeral(t *testing.T) {
 		c.Set(func() { c.Daemons[0].Down, c.Daemons[1].Down = false, false })
 		time.Sleep(5 * time.Second)
 		has("a:5 d:4")
+		var last Entry[int]
+		go func() {
+			for last = range theirs.Watch(ctx) { //nolint:errcheck // an error has an empty entry
+			}
+		}()
+		synctest.Wait()
 		s.Close()
 		time.Sleep(100 * time.Millisecond) // Close does not wait for the commit, but that needs much less than a lease
 		has("a:5")
+		synctest.Wait()
+		if last.Key != "d" || !last.Deleted {
+			t.Errorf("RUNNING: a watcher has last seen %+v", last)
+		}
 	})
 }
 

@@ -188,7 +188,7 @@ func TestPrefixEphemeral(t *testing.T) {
 		openPrefix(t, s, "other/")
 		a, b := openPrefix(t, s, "a/"), openPrefix(t, s, "b/")
 		must(t, a.PutEphemeral(ctx, "a/1", 1), b.PutEphemeral(ctx, "b/1", 2), b.Close())
-		for _, cut := range []bool{false, true, false} {
+		for _, cut := range []bool{false, true, false, true, false} {
 			c.Change(func() { c.Daemons[0].Alone = cut })
 			time.Sleep(20 * time.Second)
 			if n := c.Len("m"); cut && n != 0 || !cut && n != 2 {
@@ -196,9 +196,15 @@ func TestPrefixEphemeral(t *testing.T) {
 			}
 		}
 		s.mu.Lock()
-		defer s.mu.Unlock()
 		if len(s.ownCopies) != 1 || s.ownCopies[0].prefix != "b/" {
 			t.Error("the space has copied more than the prefix")
+		}
+		s.mu.Unlock()
+
+		must(t, second(s.DeleteMap(ctx, "m")))
+		time.Sleep(time.Second)
+		if n := copies(t, s); n != 2 {
+			t.Errorf("without ephemeral entries, the space has %d copies for two open maps", n)
 		}
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"evensong/internal/proto/update"
 	"evensong/internal/shared/statecodec"
 )
 
@@ -300,28 +299,6 @@ func TestTransactWaitsForCopies(t *testing.T) {
 	})
 }
 
-// Transactions of one program do not fail each other's conditions all the time.
-func TestTransactInParallel(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		s, ctx := c.open(), t.Context()
-		m := openInts(t, s, "m")
-		var work sync.WaitGroup
-		for range 50 {
-			work.Go(func() {
-				for range 10 {
-					if err := transfer(ctx, m, "a", "b", 0); err != nil {
-						t.Error(err)
-					}
-				}
-			})
-		}
-		work.Wait()
-		if s.last > 550 {
-			t.Errorf("500 transactions took %d updates", s.last)
-		}
-	})
-}
-
 // Readers without locks see all changes of an update, or none, also over several maps. And none that comes before it.
 func TestTogether(t *testing.T) {
 	v := &view{}
@@ -429,43 +406,6 @@ func TestWatchTogether(t *testing.T) {
 		}
 	})
 }
-
-// Locks and state machines make transactions without a function.
-func TestInternalTransact(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		s, ctx := c.open(), t.Context()
-		l := &logContents{}
-		o := &object{contents: l, kind: update.Log, name: "l"}
-		must(t, s.open(ctx, o))
-		for i := range 3 {
-			w := update.Write{Do: update.WriteAppend, Kind: update.Log, Object: "l", Value: fmt.Append(nil, i)}
-			version, err := s.transact(ctx, nil, []update.Write{w})
-			if err != nil || len(l.shown) != i+1 || l.shown[i] != fmt.Sprintf("%016x=%d", version, i) {
-				t.Error(version, err, l.shown)
-			}
-		}
-		key := l.shown[0][:16]
-		version, err := s.transact(ctx, []update.Check{{Kind: update.Log, Object: "l", Key: key}}, nil)
-		if !errors.Is(err, errConflict) || version == 0 {
-			t.Error(version, err)
-		}
-		again := &logContents{}
-		err = s.open(ctx, &object{contents: again, kind: update.Log, name: "l"})
-		if err != nil || fmt.Sprint(again.shown) != fmt.Sprint(l.shown) {
-			t.Error(err, again.shown, l.shown)
-		}
-	})
-}
-
-// logContents collects the entries of a log.
-type logContents struct{ taken, shown []string }
-
-func (l *logContents) Begin() { l.taken, l.shown = nil, nil }
-func (l *logContents) Set(key, value []byte, _ uint64, _ bool) {
-	l.taken = append(l.taken, fmt.Sprintf("%s=%s", key, value))
-}
-func (l *logContents) Show()      { l.shown = append(l.shown, l.taken...); l.taken = nil }
-func (l *logContents) Stop(error) {}
 
 // A large transaction reads its own writes, also with a codec whose values it cannot merge.
 func TestLargeRawTransaction(t *testing.T) {

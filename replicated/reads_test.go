@@ -222,7 +222,7 @@ func TestReadRounds(t *testing.T) {
 		cancel()
 		for _, want := range [][2]int{{fewAskers, 0}, {1, fewAskers / 2}, {0, readers / 2}} {
 			if got := [2]int{r.count(), int(ended.Load())}; got != want {
-				t.Errorf("READs and results: got %v, want %v", got, want)
+				t.Errorf("STALE: READs and results: got %v, want %v", got, want)
 			}
 			r.do("early")
 		}

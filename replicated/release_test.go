@@ -64,29 +64,6 @@ func TestMapClose(t *testing.T) {
 	})
 }
 
-// The ephemeral entry of a closed map still returns after a lost session.
-func TestMapCloseEphemeral(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		s, ctx := c.open(), t.Context()
-		m := openInts(t, s, "m")
-		must(t, m.PutEphemeral(ctx, "k", 1), m.Close())
-		for _, cut := range []bool{true, false, true, false} {
-			synctest.Wait()
-			c.Change(func() { c.Daemons[0].Alone = cut })
-			time.Sleep(20 * time.Second)
-			if (c.Len("m") == 0) != cut {
-				t.Error(cut, c.Len("m"))
-			}
-		}
-		m = openInts(t, s, "m")
-		err := errors.Join(m.Delete(ctx, "k"), m.Close())
-		time.Sleep(time.Second)
-		if err != nil || copies(t, s) != 0 {
-			t.Error(err, copies(t, s))
-		}
-	})
-}
-
 // A panic releases the entry and the copy of a call.
 func TestPanicReleases(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {

@@ -82,6 +82,9 @@ func TestFairness(t *testing.T) {
 			if slices.Min(made)*10 < calls/callers || runs.Load() > 3*calls {
 				t.Errorf("%s: %d runs, turns %v", name, runs.Load(), made)
 			}
+			if name == "Transact" && s.last > calls*11/10 {
+				t.Errorf("%d transactions took %d updates", calls, s.last)
+			}
 			n, _ := m.Peek(keys[0])
 			if name != "Lock" && name != "two keys" && n != calls {
 				t.Errorf("%s: the value is %d", name, n)

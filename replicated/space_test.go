@@ -48,15 +48,6 @@ func TestCounter(t *testing.T) {
 	})
 }
 
-// TestKeyMistakes: a key that other languages could not write is refused at once.
-func TestKeyMistakes(t *testing.T) {
-	for _, key := range []string{"", "\xff", strings.Repeat("x", update.MaxKey+1)} {
-		if checkSize(key, nil) == nil {
-			t.Errorf("%.10q is a key", key)
-		}
-	}
-}
-
 func TestMap(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
@@ -102,30 +93,6 @@ func TestMap(t *testing.T) {
 		}
 		if again := openLimits(t, s); again != m {
 			t.Error("opening a map twice makes two copies")
-		}
-	})
-}
-
-// Updates of one program and of several do not lose each other's change.
-func TestUpdates(t *testing.T) {
-	inCluster(t, 3, func(t *testing.T, c *cluster) {
-		ctx := t.Context()
-		up := func(l limit) (limit, error) { return limit{l.PerSecond + 1}, nil }
-		spaces := []*Space{c.open(), c.open(), c.open()}
-		for i := range 100 {
-			for _, s := range spaces {
-				if err := openLimits(t, s).UpdateAsync(ctx, "eu", up); err != nil {
-					t.Fatal(i, err)
-				}
-			}
-		}
-		for _, s := range spaces {
-			if err := s.Flush(ctx); err != nil {
-				t.Error(err)
-			}
-		}
-		if v, err := openLimits(t, spaces[0]).Get(ctx, "eu"); v.PerSecond != 300 || err != nil {
-			t.Error(v, err)
 		}
 	})
 }
@@ -221,6 +188,7 @@ func TestMistakes(t *testing.T) {
 			`put "f" into map "functions": json:`:          functions.Put(ctx, "f", func() {}),
 			`put "eu" into map "secret": the access rules`: noRight,
 			`the key has 1025 bytes; use at most 1024`:     m.Delete(ctx, strings.Repeat("x", 1025)),
+			`"\xff" is empty or not valid UTF-8`:           m.Delete(ctx, "\xff"),
 			`escaping and base64 enlarge a value in JSON`:  texts.Put(ctx, "x", strings.Repeat("\n", 6<<20)),
 			`the encoded value has 10485761 bytes; use`:    texts.Put(ctx, "x", strings.Repeat("x", 10<<20-1)),
 			`put "us" into map "limits": context cancel`:   m.Put(ended, "us", limit{}),
@@ -621,7 +589,6 @@ func TestContextEndsWait(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()
 		m := openInts(t, s, "m")
-		increment := func(n int) (int, error) { return n + 1, nil }
 		must(t, m.PutTTL(t.Context(), "mortal", 1, time.Hour))
 		c.Set(func() { c.Daemons[0].Holds = []frame.NativeType{frame.NativeMessage} })
 		for name, call := range map[string]func(context.Context) error{

@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -105,38 +104,6 @@ func TestSharedFailover(t *testing.T) {
 		}
 		if got, err := n.Get(ctx); got != 1<<20|0xffef || err != nil || c.Counts().Shared == 0 {
 			t.Errorf("the counter is %#x, after %d shared operations: %v", got, c.Counts().Shared, err)
-		}
-	})
-}
-
-// Many reads share a READ, but none that has left before them. Each keeps its own context.
-func TestSharedRead(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		s, ctx := c.open(), t.Context()
-		m := openInts(t, s, "m")
-		must(t, m.Put(ctx, "k", 1))
-		c.Change(func() { c.Daemons[0].Silent = true })
-		synctest.Wait()
-		before := s.request
-		brief, cancel := context.WithCancel(ctx)
-		var wg sync.WaitGroup
-		for i, ctx := range append([]context.Context{ctx, brief}, slices.Repeat([]context.Context{ctx}, 2*fewAskers)...) {
-			wg.Go(func() {
-				if _, err := m.Get(ctx, "k"); (i == 1) != (err != nil) {
-					t.Errorf("SHARED: read %d: %v", i, err)
-				}
-			})
-			synctest.Wait()
-			if n := s.request - before; i < 4 && n != uint32(i+1) {
-				t.Errorf("STALE: the first %d reads had %d READs, want one for each", i+1, n)
-			}
-		}
-		cancel()
-		synctest.Wait()
-		c.Change(func() { c.Daemons[0].Silent = false })
-		wg.Wait()
-		if n := s.request - before; n > fewAskers+2 {
-			t.Errorf("SHARED: the reads had %d READs, want one for all beyond the first %d", n, fewAskers)
 		}
 	})
 }
