@@ -73,10 +73,8 @@ type Usage struct {
 }
 
 func (p Probe) Usage() Usage {
-	p.f.mu.RLock()
-	defer p.f.mu.RUnlock()
-	r := p.f.replay
-	return Usage{sizeOf(&r.base), r.bytes, r.base.Position, r.writer != ""}
+	u := p.f.usage()
+	return Usage{u.snapshot, u.log, u.base, u.isWriting}
 }
 
 // Enqueue lets the goroutine of the copy call a function, after the entries that are here.

@@ -54,34 +54,23 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 		must(t, err)
 		return o
 	}
-	var mu sync.Mutex
-	places := map[string]int{}
-	unknown := map[string]bool{}
+	callers := make([][]placed, programs*each) // one for each space of a program
 	var work sync.WaitGroup
 	spaces := make([]*space, programs)
 	for p := range programs {
 		work.Go(func() {
 			r := rand.New(rand.NewPCG(seed, uint64(p)))
 			spaces[p] = c.open()
-			o := open(spaces[p])
+			o, caller := open(spaces[p]), p*each
 			for i := range each {
 				time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond)
 				name := fmt.Sprint(p, "-", i)
 				at, err := o.Do(t.Context(), named{name, make([]byte, r.IntN(4<<10))})
-				mu.Lock()
-				switch {
-				case err == nil:
-					places[name] = at
-				case errors.Is(err, ErrUnknown):
-					unknown[name] = true
-				case !errors.Is(err, ErrNoMajority):
-					t.Error(err)
-				}
-				mu.Unlock()
+				callers[caller] = append(callers[caller], placed{name, at, err})
 				if r.IntN(30) == 0 {
 					spaces[p].Close()
 					spaces[p] = c.open()
-					o = open(spaces[p])
+					o, caller = open(spaces[p]), caller+1
 				}
 			}
 		})
@@ -103,14 +92,7 @@ func testMachineFaults(t *testing.T, seed uint64) (snapshots int) {
 		}
 		s.Close()
 	}
-	for name, at := range places {
-		if at >= len(names) || names[at] != name {
-			t.Errorf("%s is not at %d", name, at)
-		}
-	}
-	if n := len(names) - len(places); n < 0 || n > len(unknown) {
-		t.Errorf("%d operations, %d have a result, %d are unknown", len(names), len(places), len(unknown))
-	}
+	checkPlaces(t, names, callers)
 	head := c.Entries("order" + update.SnapshotSuffix)[update.HeadKey]
 	if head.Version > c.Entries("order")[update.BornKey].Version {
 		return 1

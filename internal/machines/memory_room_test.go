@@ -112,7 +112,7 @@ func TestSnapshotsFollowTime(t *testing.T) {
 	testlong.Test(t, "a long simulation")
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.limits = machines.DefaultLimits()
-		o := mustOpen(t, c.open(), "tally", func() *lengths { return &lengths{} })
+		o := mustOpen(t, c.open(), "tally", zero[counts[string]])
 		write := func(bytes int, pause time.Duration) (snapshots, longest int) {
 			for base := o.Usage().Base; bytes > 0; bytes -= minLog / 4 {
 				perform(t, o, strings.Repeat("x", minLog/4))
@@ -140,12 +140,4 @@ func TestSnapshotsFollowTime(t *testing.T) {
 			t.Errorf("YOUNG: a slow machine writes %d snapshots, and its log reaches %d bytes", n, longest)
 		}
 	})
-}
-
-// lengths is a small state for long operations.
-type lengths struct{ Sum int }
-
-func (l *lengths) Apply(_ Moment, text string) int {
-	l.Sum += len(text)
-	return l.Sum
 }

@@ -11,7 +11,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,9 +22,8 @@ import (
 
 // notes is a state machine that collects texts, unless they ask for trouble.
 type notes struct {
-	hang   chan struct{} // Answer waits for it
-	Texts  []string
-	broken bool
+	hang  chan struct{} // Answer waits for it
+	Texts []string
 }
 
 type note struct {
@@ -53,9 +51,6 @@ func (n *notes) Apply(at Moment, add note) int {
 		n.Texts[len(n.Texts)] = add.Text
 	}
 	n.Texts = append(n.Texts, add.Text)
-	if n.broken {
-		return -1
-	}
 	return len(n.Texts)
 }
 
@@ -86,41 +81,6 @@ func (c *cluster) length(t *testing.T, o *object[*notes, note, int]) (n int) {
 	t.Helper()
 	must(t, o.Read(t.Context(), func(m *notes) { n = len(m.Texts) }))
 	return n
-}
-
-// Each operation takes effect once, at one place of the order, and its sender gets the result of that place.
-func TestMachine(t *testing.T) {
-	inCluster(t, 2, func(t *testing.T, c *cluster) {
-		c.SetDelay(3 * time.Millisecond)
-		a, b := openNotes(t, c.open()), openNotes(t, c.open())
-		var work sync.WaitGroup
-		var mu sync.Mutex
-		results := map[int]bool{}
-		for i := range 40 {
-			work.Go(func() {
-				o := []*object[*notes, note, int]{a, b}[i%2]
-				n, err := o.Do(t.Context(), note{Text: fmt.Sprint(i)})
-				mu.Lock()
-				defer mu.Unlock()
-				if err != nil || results[n] || n < 1 || n > 40 {
-					t.Errorf("result %d, %v", n, err)
-				}
-				results[n] = true
-			})
-		}
-		work.Wait()
-		if n := c.length(t, a); n != 40 {
-			t.Errorf("%d texts", n)
-		}
-		c.length(t, b)
-		b.Peek(func(m *notes) {
-			a.Peek(func(n *notes) {
-				if fmt.Sprint(m.Texts) != fmt.Sprint(n.Texts) {
-					t.Errorf("%v and %v", m.Texts, n.Texts)
-				}
-			})
-		})
-	})
 }
 
 // The log of a state machine stays short, and a program that comes late gets the whole state.
@@ -334,32 +294,6 @@ func TestDeleteMachine(t *testing.T) {
 	}
 }
 
-// A copy with other results stops. Opened again, it has the state of the others.
-func TestMachineDiffers(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		s := c.open()
-		a, b := openNotes(t, s), openNotes(t, c.open())
-		a.Do(t.Context(), note{Text: "first"})
-		synctest.Wait()
-		a.state().broken = true
-		for range 3 {
-			perform(t, b, note{Text: "second"})
-		}
-		synctest.Wait()
-		_, err := a.Do(t.Context(), note{})
-		if !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), `operation`) || !strings.Contains(err.Error(), "second") {
-			t.Error(err)
-		}
-		a = openNotes(t, s)
-		if n := c.length(t, a); n != 4 {
-			t.Errorf("%d texts", n)
-		}
-		if n, err := a.Do(t.Context(), note{}); n != 5 || err != nil {
-			t.Error(n, err)
-		}
-	})
-}
-
 // drift is a state machine whose copies can differ at the operation 13.
 type drift struct {
 	Sum   int
@@ -376,7 +310,8 @@ func (d *drift) Apply(_ Moment, n int) int {
 func (d *drift) Snapshot(w io.Writer) error { _, err := fmt.Fprint(w, d.Sum); return err }
 func (d *drift) Restore(r io.Reader) error  { _, err := fmt.Fscan(r, &d.Sum); return err }
 
-// A copy that would differ again after the same operations begins with the state of the others.
+// A copy with other results stops. It would differ again after the same operations, so it begins with the state of the
+// others.
 func TestMachineAgrees(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		open := func(s *space, wrong int) *object[*drift, int, int] {
@@ -388,8 +323,10 @@ func TestMachineAgrees(t *testing.T) {
 			perform(t, b, n)
 		}
 		synctest.Wait()
-		if err := a.Read(t.Context(), func(*drift) {}); !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "(13)") {
-			t.Error(err)
+		for _, err := range []error{a.Read(t.Context(), func(*drift) {}), errorOf(a.Do(t.Context(), 1))} {
+			if !errors.Is(err, ErrStopped) || !strings.Contains(err.Error(), "(13)") {
+				t.Error(err)
+			}
 		}
 		start := time.Now()
 		a = open(s, 1)
@@ -450,6 +387,8 @@ type omitted struct {
 	Words map[string]int `json:",omitempty"`
 }
 type half struct{ N int }
+
+type misversioned struct{ plainSum }
 type tree struct {
 	Left, Right *tree
 	At          time.Time
@@ -462,6 +401,7 @@ func (*skipped) Apply(Moment, int) int  { return 0 }
 func (*omitted) Apply(Moment, int) int  { return 0 }
 func (*half) Apply(Moment, int) int     { return 0 }
 func (*half) Restore(io.Reader) error   { return nil }
+func (*misversioned) Version() uint64   { return 2 }
 func (*tree) Apply(Moment, any) any     { return nil }
 
 // stock is a state machine whose Restore may forget to empty the map. shelf is behind a pointer.
@@ -534,7 +474,7 @@ func refusal[M machine[Op, R], Op, R any](s *space, fresh func() M) error {
 	return err
 }
 
-// A type that would lose something in a snapshot is refused at once.
+// A type that would lose something in a snapshot, or that has a method with a wrong signature, is refused at once.
 func TestMachineTypes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type secret struct{ amount int }
@@ -551,6 +491,7 @@ func TestMachineTypes(t *testing.T) {
 		check(refusal(s, func() *skipped { return &skipped{} }), "skipped.Cache would get lost")
 		check(refusal(s, func() *omitted { return &omitted{} }), "remove omitempty")
 		check(refusal(s, func() *half { return &half{} }), "write both")
+		check(refusal(s, zero[misversioned]), "signature Version() int")
 		check(refusal(s, newStock(false, false)), "empty the maps of the state first")
 		check(refusal(s, newStock(false, true)), "")
 		check(refusal(s, func() *tree { return &tree{Left: &tree{}} }), "")

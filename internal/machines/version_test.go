@@ -109,18 +109,3 @@ func TestHeldVersionEntry(t *testing.T) {
 		}
 	})
 }
-
-type misversioned struct{ Sum int }
-
-func (m *misversioned) Apply(at Moment, _ int) int { return at.Version }
-func (m *misversioned) Version() uint64            { return 2 }
-
-// The program would follow other rules than its author expects.
-func TestWrongSignatureIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, err := openMachine(t.Context(), newCluster(t, 1).open(), "m", zero[misversioned])
-		if err == nil || !strings.Contains(err.Error(), "signature Version() int") {
-			t.Errorf("OpenMachine returns %v", err)
-		}
-	})
-}
