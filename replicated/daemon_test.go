@@ -25,13 +25,8 @@ import (
 
 var loopback = netip.MustParseAddrPort("127.0.0.1:0")
 
-// startDaemons starts three daemons, and returns when they are connected.
-func startDaemons(t testing.TB) []*daemon.Daemon {
-	t.Helper()
-	return startDaemonsIn(t, "")
-}
-
-// startDaemonsIn lets each daemon have a Unix socket of its name in a directory, if that is not empty.
+// startDaemonsIn starts three daemons, and returns when they are connected. Each has a Unix socket of its name in a
+// directory, if that is not empty.
 func startDaemonsIn(t testing.TB, dir string) []*daemon.Daemon {
 	t.Helper()
 	return startEdited(t, dir, func(*setup.Config) {})
@@ -52,7 +47,7 @@ func startEdited(t testing.TB, dir string, edit func(*setup.Config)) []*daemon.D
 // A daemon leaves while programs update. No update is lost, and none counts twice.
 func TestDaemonLeaves(t *testing.T) {
 	t.Parallel() // it waits for seconds
-	daemons := startDaemons(t)
+	daemons := startDaemonsIn(t, "")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var updates [4]atomic.Int64 // of each program

@@ -25,7 +25,7 @@ import (
 func TestWithLatest(t *testing.T) {
 	t.Parallel() // it waits
 	t.Run("TCP", func(t *testing.T) {
-		daemons := startDaemons(t)
+		daemons := startDaemonsIn(t, "")
 		testLatest(t, daemons, false, dialing(func(i int) string { return daemons[i].ListenAddrs()[0].String() }))
 	})
 	t.Run("Unix", func(t *testing.T) { // with the memory of the daemon, if the system has that

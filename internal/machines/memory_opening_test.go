@@ -36,9 +36,7 @@ func captureLog(t *testing.T) func() string {
 // start starts a program with the state machine "service".
 func start[M machine[Op, R], Op, R any](c *cluster, fresh func() M, opts ...Option) *object[M, Op, R] {
 	c.t.Helper()
-	o, err := openMachine(c.t.Context(), c.open(opts...), "service", fresh)
-	must(c.t, err)
-	return o
+	return mustOpen(c.t, c.open(opts...), "service", fresh)
 }
 
 // perform returns the result of the last operation.
