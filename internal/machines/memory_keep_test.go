@@ -24,7 +24,7 @@ func TestKeepDiscards(t *testing.T) {
 			pages := 0
 			kept.Peek(func(a *frozenAlbum) { pages = len(a.pages) })
 			if pages != 1 || f.living.Load() != want || len(s.problems.Texts()) > 0 {
-				t.Errorf("DISCARD: %d pages, with %d states, want %d: %q", pages, f.living.Load(), want, s.problems.Texts())
+				t.Errorf("DISCARD: %d pages, %d states, want %d: %q", pages, f.living.Load(), want, s.problems.Texts())
 			}
 		}
 		replace(1)
