@@ -13,6 +13,7 @@ import (
 	"reflect"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -85,20 +86,18 @@ func LoadAccess(c *Config) (*Access, error) {
 		switch name {
 		case methodNull:
 		case methodIP:
-			var list access.Networks
 			var more Problems
-			a.NetworksFile, list, more = loadAccessFile(c, c.Auth.NetworksFile, networksFile, name, "AccessIPFile", parseNetworks)
+			a.NetworksFile, a.networks, more = loadAccessFile(c, c.Auth.NetworksFile, networksFile, name,
+				"AccessIPFile", parseNetworks)
 			problems = append(problems, more...)
-			a.networks = list
-			m.Check = func(peer netip.Addr, _ []byte) bool { return list.Contains(peer) }
+			m.Check = func(peer netip.Addr, _ []byte) bool { return a.networks.Contains(peer) }
 		case MethodPassword:
-			var users passwords
 			var more Problems
-			a.PasswordsFile, users, more = loadAccessFile(c, c.Auth.PasswordsFile, passwordsFile, name, "AccessPasswordFile", parsePasswords)
+			a.PasswordsFile, a.users, more = loadAccessFile(c, c.Auth.PasswordsFile, passwordsFile, name,
+				"AccessPasswordFile", parsePasswords)
 			problems = append(problems, more...)
 			const risk = ". With them, attackers can guess passwords at their own speed"
 			problems = append(problems, exposed(a.PasswordsFile, "hashes", risk)...)
-			a.users = users
 			m.CredentialBytes = frame.PasswordCredentials(false)
 			m.Answer = true
 			m.Hash = a.PasswordHash
@@ -327,11 +326,8 @@ func rulesFile(c *Config) field {
 }
 
 // authProblems checks the lists of methods against each other.
-func (c *Config) authProblems() []keyedProblem {
-	var out []keyedProblem
-	add := func(hint, format string, args ...any) {
-		out = append(out, keyedProblem{Problem{Severity: Error, Text: fmt.Sprintf(format, args...), Hint: hint}, []string{"RequiredAuthMethods", "AllowedAuthMethods"}})
-	}
+func (c *Config) authProblems() (out keyedProblems) {
+	add := func(hint, text string) { out.add(Error, text, hint, "RequiredAuthMethods", "AllowedAuthMethods") }
 	a := &c.Auth
 	switch {
 	case a.Required != nil && len(a.Required) == 0 && a.Allowed == nil:
@@ -365,13 +361,10 @@ func (c *Config) unusedAccessSettings() (out Problems) {
 
 // parseMode reads the permissions of a socket, octal digits such as 0660.
 func parseMode(v string) (fs.FileMode, error) {
-	var mode fs.FileMode
 	digits := strings.TrimPrefix(v, "0o")
-	if digits == "" || len(digits) > 4 || strings.Trim(digits, "01234567") != "" {
+	mode, err := strconv.ParseUint(digits, 8, 32)
+	if err != nil || len(digits) > 4 {
 		return 0, fmt.Errorf("%q is not a mode; write octal digits such as 0660", v)
-	}
-	for _, d := range digits {
-		mode = mode<<3 | fs.FileMode(d-'0')
 	}
 	switch {
 	case mode > 0o777:
@@ -379,7 +372,7 @@ func parseMode(v string) (fs.FileMode, error) {
 	case mode&0o222 == 0:
 		return 0, fmt.Errorf("with mode %s, no client can connect; clients need write permission", v)
 	}
-	return mode, nil
+	return fs.FileMode(mode), nil
 }
 
 // permissions returns the mode of a socket.

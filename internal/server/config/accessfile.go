@@ -5,9 +5,8 @@ package config
 import (
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"fmt"
-	"math/bits"
+	"net"
 	"net/netip"
 	"strings"
 	"unicode/utf8"
@@ -88,11 +87,8 @@ func parseNetworks(file string, data []byte) (access.Networks, Problems) {
 		if len(note.lines) == 0 {
 			continue
 		}
-		if n := len(note.lines) - 1; n > 0 {
-			note.text += fmt.Sprintf(" (also in %s)", count(n, "more line"))
-		}
 		r.line = note.lines[0]
-		r.report(note.severity, 1, note.hint, "%s", note.text)
+		r.report(note.severity, 1, note.hint, "%s%s", note.text, alsoIn(len(note.lines)-1))
 	}
 	return r.list, r.problems.sorted()
 }
@@ -109,14 +105,6 @@ type networksReader struct {
 
 // entry reads one line.
 func (r *networksReader) entry(text string, col int) {
-	before := len(r.list)
-	r.read(text, col)
-	if len(r.list) > before && r.blank {
-		r.belowBlank = append(r.belowBlank, r.line)
-	}
-}
-
-func (r *networksReader) read(text string, col int) {
 	n := strings.IndexAny(text, " \t,;#")
 	if n < 0 {
 		n = len(text)
@@ -129,6 +117,9 @@ func (r *networksReader) read(text string, col int) {
 		r.list = append(r.list, netip.MustParsePrefix("127.0.0.0/8"), netip.MustParsePrefix("::1/128"))
 	case !r.network(word, behind, col):
 		return
+	}
+	if r.blank {
+		r.belowBlank = append(r.belowBlank, r.line)
 	}
 	if behind == "" || behind[0] == '#' {
 		return
@@ -156,7 +147,7 @@ func (r *networksReader) network(word, behind string, col int) bool {
 			return bad(commentHint, textfile.OnlyHash)
 		}
 		return bad("write "+word+next, "the network has a space before the /")
-	case maskBits(mask) >= 0 && (isNet || err == nil && p.Addr().Is4()):
+	case maskBits(mask) > 0 && (isNet || err == nil && p.Addr().Is4()):
 		addr, _, _ := strings.Cut(word, "/")
 		return bad(fmt.Sprintf("write %s/%d", addr, maskBits(mask)), "the prefix length of a network is a number of bits, not %s", mask)
 	case err != nil:
@@ -178,19 +169,14 @@ func (r *networksReader) network(word, behind string, col int) bool {
 	return true
 }
 
-// maskBits returns the number of bits of a mask such as 255.255.255.0, or -1 if it is none.
+// maskBits returns the number of bits of a mask such as 255.255.255.0, or zero if it is none.
 func maskBits(s string) int {
 	a, err := netip.ParseAddr(s)
 	if err != nil || !a.Is4() {
-		return -1
+		return 0
 	}
-	b := a.As4()
-	mask := binary.BigEndian.Uint32(b[:])
-	n := bits.LeadingZeros32(^mask)
-	if mask == 0 || mask<<n != 0 {
-		return -1
-	}
-	return n
+	ones, _ := net.IPMask(a.AsSlice()).Size()
+	return ones
 }
 
 // parseNetwork reads an address or a network; masked says that bits outside of the network were set.

@@ -120,9 +120,9 @@ var loopbackBroadcast = netip.AddrFrom4([4]byte{127, 255, 255, 255})
 // broadcastShape reports whether a looks like the broadcast address of a subnet of 8 or more host bits.
 func broadcastShape(a netip.Addr) bool { return a.Is4() && a.As4()[3] == 255 }
 
-// network is the part of an address by which Spread tells wide-area from local: /16. For IPv6 it is the site, /48.
+// Network is the part of an address by which Spread tells wide-area from local: /16. For IPv6 it is the site, /48.
 // Loopback is one network.
-func network(a netip.Addr) netip.Prefix {
+func Network(a netip.Addr) netip.Prefix {
 	bits := 48
 	if a.Is4() {
 		bits = 16

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"strings"
 
+	"evensong/internal/proto/access"
 	"evensong/internal/proto/membership"
 )
 
@@ -52,17 +54,11 @@ func Changes(now, next *Config, name string) []Change {
 	for _, v := range now.values() {
 		before[v.Key] = v.Value
 	}
-	word := func(s string) string {
-		if s == "" {
-			return "default"
-		}
-		return s
-	}
 	for _, v := range next.values() {
 		if v.Value == before[v.Key] {
 			continue
 		}
-		text := fmt.Sprintf("%s: %s instead of %s", v.Key, word(v.Value), word(before[v.Key]))
+		text := fmt.Sprintf("%s: %s instead of %s", v.Key, cmp.Or(v.Value, "default"), cmp.Or(before[v.Key], "default"))
 		if v.Value != "" {
 			text += " (" + v.Origin.String() + ")"
 		}
@@ -79,7 +75,8 @@ func Changes(now, next *Config, name string) []Change {
 	if !slices.Equal(now.shared(), next.shared()) {
 		out = append(out, Change{"segments", "multicast and broadcast addresses: until a restart, the daemon sends to new daemons separately", true})
 	}
-	if a, b := now.rules(), next.rules(); !slices.Equal(a, b) {
+	hasSameText := func(a, b access.Rule) bool { return strings.TrimSpace(a.Text) == strings.TrimSpace(b.Text) }
+	if a, b := now.rules(), next.rules(); !slices.EqualFunc(a, b, hasSameText) {
 		out = append(out, Change{"access rules", fmt.Sprintf("access rules: %d instead of %d", len(b), len(a)), false})
 		if len(a) == len(b) {
 			out[len(out)-1].Text = fmt.Sprintf("access rules: %d, changed", len(b))
@@ -156,15 +153,10 @@ func (c *Config) shared() []string {
 	return out
 }
 
-// rules are the texts of the access rules.
-func (c *Config) rules() []string {
-	list := c.Auth.Rules
+// rules returns the access rules. It has those of AccessRulesFile only after Read.
+func (c *Config) rules() []access.Rule {
 	if c.Access != nil && c.Access.Rules != nil {
-		list = c.Access.Rules.List
+		return c.Access.Rules.List
 	}
-	var out []string
-	for i := range list {
-		out = append(out, strings.TrimSpace(list[i].Text))
-	}
-	return out
+	return c.Auth.Rules
 }

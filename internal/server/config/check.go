@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -26,10 +27,8 @@ func (r *reader) finish() {
 		r.report(Warning, r.firstIgnored, "", "Evensong ignores %s", strings.Join(r.ignored, ", "))
 	}
 	r.finishSegments()
-	if r.padded > 1 {
-		r.firstPadded.Text += fmt.Sprintf(" (also in %s)", count(r.padded-1, "more line"))
-	}
 	if r.padded > 0 {
+		r.firstPadded.Text += alsoIn(r.padded - 1)
 		r.problems = append(r.problems, r.firstPadded)
 	}
 	if r.virtual.line > 0 {
@@ -63,25 +62,31 @@ type keyedProblem struct {
 	keys []string
 }
 
+// keyedProblems collects the problems of one check.
+type keyedProblems []keyedProblem
+
+func (ps *keyedProblems) add(s Severity, text, hint string, keys ...string) {
+	*ps = append(*ps, keyedProblem{Problem{Severity: s, Text: text, Hint: hint}, keys})
+}
+
 // windowProblems checks the windows that are given against each other.
-func (c *Config) windowProblems() []keyedProblem {
-	var out []keyedProblem
+func (c *Config) windowProblems() (out keyedProblems) {
 	ring := c.Ring
 	if ring.Global > 0 && ring.Personal > ring.Global {
-		out = append(out, keyedProblem{Problem{Severity: Error, Text: fmt.Sprintf("PersonalWindow (%d) is greater than Window (%d)", ring.Personal, ring.Global),
-			Hint: "lower PersonalWindow or raise Window"}, []string{"PersonalWindow", "Window"}})
+		out.add(Error, fmt.Sprintf("PersonalWindow (%d) is greater than Window (%d)", ring.Personal, ring.Global),
+			"lower PersonalWindow or raise Window", "PersonalWindow", "Window")
 	}
 	limit, name := ring.Personal, "PersonalWindow"
 	if limit == 0 {
 		limit, name = ring.Global, "Window"
 	}
 	if limit > 0 && ring.AcceleratedWindow > limit {
-		out = append(out, keyedProblem{Problem{Severity: Error, Text: fmt.Sprintf("AcceleratedWindow (%d) is greater than %s (%d)", ring.AcceleratedWindow, name, limit),
-			Hint: "choose 0 to " + fmt.Sprint(limit)}, []string{"AcceleratedWindow", name}})
+		out.add(Error, fmt.Sprintf("AcceleratedWindow (%d) is greater than %s (%d)", ring.AcceleratedWindow, name, limit),
+			"choose 0 to "+fmt.Sprint(limit), "AcceleratedWindow", name)
 	}
 	if c.unaccelerated() && ring.Accelerated && c.origins["AcceleratedRing"].Kind > Derived {
-		out = append(out, keyedProblem{Problem{Severity: Warning, Text: "AcceleratedWindow = 0 switches AcceleratedRing off",
-			Hint: "remove AcceleratedWindow or AcceleratedRing"}, []string{"AcceleratedWindow"}})
+		out.add(Warning, "AcceleratedWindow = 0 switches AcceleratedRing off",
+			"remove AcceleratedWindow or AcceleratedRing", "AcceleratedWindow")
 	}
 	return out
 }
@@ -93,46 +98,43 @@ func (c *Config) unaccelerated() bool {
 }
 
 // primaryProblems checks that there are names to count.
-func (c *Config) primaryProblems() []keyedProblem {
-	switch nameless := slices.ContainsFunc(c.Daemons, func(d Daemon) bool { return d.Name == "" }); {
+func (c *Config) primaryProblems() (out keyedProblems) {
+	switch {
 	case c.Primary != PrimaryMajority, c.VoterNames != nil:
-		return nil
-	case !nameless && len(c.Daemons) == 2:
-		return []keyedProblem{{Problem{Severity: Notice, Text: "with two daemons, a majority needs both: if one stops, no daemon is primary",
-			Hint: "add a third daemon on another host, without clients"}, []string{"PrimaryRule", "peer"}}}
-	case !nameless:
-		return nil
+	case slices.Contains(c.Names(), ""):
+		out.add(Error, "PrimaryRule = majority needs the names of all daemons, but a peer has only an address",
+			"set --peer NAME=HOST:PORT for each daemon, with the same names on all daemons, or use a file",
+			"PrimaryRule", "peer")
+	case len(c.Daemons) == 2:
+		out.add(Notice, "with two daemons, a majority needs both: if one stops, no daemon is primary",
+			"add a third daemon on another host, without clients", "PrimaryRule", "peer")
 	}
-	return []keyedProblem{{Problem{Severity: Error, Text: "PrimaryRule = majority needs the names of all daemons, but a peer has only an address",
-		Hint: "set --peer NAME=HOST:PORT for each daemon, with the same names on all daemons, or use a file"}, []string{"PrimaryRule", "peer"}}}
+	return out
 }
 
 // problems checks the bounds of sessions against each other.
-func (s Sessions) problems() []keyedProblem {
-	budget, hard := s.ByteBudget, s.HardBytes
-	if budget == 0 {
-		budget = session.DefaultQueueBytes
+func (s Sessions) problems() (out keyedProblems) {
+	budget := cmp.Or(s.ByteBudget, session.DefaultQueueBytes)
+	if s.HardBytes != 0 && s.HardBytes < budget {
+		out.add(Error, fmt.Sprintf("client-hard-bytes (%d) is less than client-bytes (%d)", s.HardBytes, budget),
+			"raise client-hard-bytes or lower client-bytes", "client-hard-bytes", "client-bytes")
 	}
-	if hard == 0 || hard >= budget {
-		return nil
-	}
-	return []keyedProblem{{Problem{Severity: Error, Text: fmt.Sprintf("client-hard-bytes (%d) is less than client-bytes (%d)", hard, budget),
-		Hint: "raise client-hard-bytes or lower client-bytes"}, []string{"client-hard-bytes", "client-bytes"}}}
+	return out
 }
 
 // problems checks timers against each other. All are warnings: such a ring works, but more slowly or less steadily than
 // its operator expects.
-func (t Timers) problems() []keyedProblem {
-	var out []keyedProblem
+func (t Timers) problems() (out keyedProblems) {
 	atLeast := func(big string, bigValue time.Duration, factor float64, small string, smallValue time.Duration, why string) {
 		least := time.Duration(factor * float64(smallValue))
 		if bigValue == 0 || smallValue == 0 || bigValue >= least {
 			return
 		}
 		relation := "at least " + map[float64]string{0.5: "half of ", 1: "", 2: "twice "}[factor] + small
-		out = append(out, keyedProblem{Problem{Severity: Warning,
-			Text: fmt.Sprintf("%s is %v, but should be %s (%v); otherwise %s", big, bigValue, relation, smallValue, why),
-			Hint: fmt.Sprintf("raise %s to %d ms or more, or lower %s", big, (least + time.Millisecond - 1).Milliseconds(), small)}, []string{big, small}})
+		out.add(Warning,
+			fmt.Sprintf("%s is %v, but should be %s (%v); otherwise %s", big, bigValue, relation, smallValue, why),
+			fmt.Sprintf("raise %s to %d ms or more, or lower %s", big, (least+time.Millisecond-1).Milliseconds(), small),
+			big, small)
 	}
 	atLeast("TokenTimeout", t.TokenTimeout, 2, "HurryTimeout", t.Hurry, "one lost token ends the ring")
 	atLeast("GatherTimeout", t.Gather, 2, "JoinTimeout", t.Join, "one lost packet can exclude a daemon")
@@ -201,7 +203,7 @@ func (c *Config) decide() {
 			known = false
 			break
 		}
-		n := network(a)
+		n := Network(a)
 		wide = wide || common.IsValid() && n != common
 		common = n
 	}

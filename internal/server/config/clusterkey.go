@@ -108,6 +108,7 @@ func readKeys(path, where string) (*seal.Keys, Problems) {
 func parseKeys(file, noun string, data []byte) (*seal.Keys, Problems) {
 	r := &accessReader{file: file}
 	var list []seal.Key
+	var keys *seal.Keys
 	r.each(data, func(text string, col int) {
 		parsed, err := seal.ParseSecret(text)
 		if err != nil {
@@ -124,7 +125,7 @@ func parseKeys(file, noun string, data []byte) (*seal.Keys, Problems) {
 			return
 		}
 		list = append(list, k)
-		if _, err := seal.NewKeys(list...); err != nil {
+		if keys, err = seal.NewKeys(list...); err != nil {
 			r.report(Error, col, "remove a key, but keep the first one, which encrypts", "%v", err)
 		}
 	})
@@ -135,10 +136,6 @@ func parseKeys(file, noun string, data []byte) (*seal.Keys, Problems) {
 		r.line = max(r.line, 1)
 		r.report(Error, 1, keyHint, "the %s has no key", noun)
 		return nil, r.problems
-	}
-	keys, err := seal.NewKeys(list...)
-	if err != nil {
-		r.report(Error, 1, keyHint, "%v", err)
 	}
 	return keys, r.problems
 }

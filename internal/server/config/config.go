@@ -207,15 +207,7 @@ const (
 
 // String is the lower-case word.
 func (k SegmentKind) String() string {
-	switch k {
-	case Unicast:
-		return "unicast"
-	case Multicast:
-		return "multicast"
-	case Broadcast:
-		return "broadcast"
-	}
-	return "unknown kind"
+	return [...]string{Unicast: "unicast", Multicast: "multicast", Broadcast: "broadcast"}[k]
 }
 
 // MarshalText is String, for JSON.

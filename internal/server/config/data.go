@@ -96,23 +96,25 @@ func (c *Config) voterEntries() []string {
 // DataOnDisk reports whether updates of replicated data must be on disk to commit.
 func (c *Config) DataOnDisk() bool { return c.Local.StateDir != "" && c.Data.Durability != DataMemory }
 
-func (c *Config) setDataVoters(names []string) error {
-	if err := checkNames("DataVoters", names); err != nil {
-		return err
+// voterList is the field of a setting that lists voters. least is the smallest number of names.
+func voterList(p *[]string, setting string, least int) field {
+	set := func(names []string) error {
+		if err := checkNames(setting, names); err != nil {
+			return err
+		}
+		if len(names) < least || len(names) > replica.MaxVoters {
+			return fmt.Errorf("%s has %s; use 1 to %d", setting, count(len(names), "name"), replica.MaxVoters)
+		}
+		*p = names
+		return nil
 	}
-	if len(names) == 0 || len(names) > replica.MaxVoters {
-		return fmt.Errorf("DataVoters has %s; use 1 to %d", count(len(names), "name"), replica.MaxVoters)
-	}
-	c.Data.Voters = names
-	return nil
+	return list("{ a b c }", set, func() []string { return *p })
 }
 
 // dataProblems checks the voters against the daemons.
-func (c *Config) dataProblems() (out []keyedProblem) {
-	keys := []string{"DataVoters"}
-	refuse := func(hint, text string) {
-		out = append(out, keyedProblem{Problem{Severity: Error, Text: "DataVoters: " + text, Hint: hint}, keys})
-	}
+func (c *Config) dataProblems() (out keyedProblems) {
+	const key = "DataVoters"
+	refuse := func(hint, text string) { out.add(Error, "DataVoters: "+text, hint, key) }
 	entries := c.voterEntries()
 	for k, n := range c.Data.Voters {
 		i, err := c.Find(n)
@@ -131,13 +133,11 @@ func (c *Config) dataProblems() (out []keyedProblem) {
 	if odd >= 0 && !c.Ranked { // a file refuses unknown voters
 		text := "DataVoters: the name " + shown(c.Data.Voters[odd]) + " has characters that no host name has"
 		hint := "write only the daemons' names, such as db1,db2,db3, without brackets, quotes, ports or variables"
-		out = append(out, keyedProblem{Problem{Severity: Warning, Text: text, Hint: hint}, keys})
+		out.add(Warning, text, hint, key)
 	}
 	if n := len(c.Data.Voters); n > 0 && n%2 == 0 {
-		out = append(out,
-			keyedProblem{Problem{Severity: Notice,
-				Text: fmt.Sprintf("%s tolerate only as many failures as %s", count(n, "voter"), count(n-1, "voter")),
-				Hint: "list 1, 3, 5 or 7 daemons"}, keys})
+		out.add(Notice, fmt.Sprintf("%s tolerate only as many failures as %s", count(n, "voter"), count(n-1, "voter")),
+			"list 1, 3, 5 or 7 daemons", key)
 	}
 	return out
 }

@@ -165,10 +165,7 @@ func checkEtcdAdvertise(s string) error {
 }
 
 // etcdProblems checks the addresses of the port against the settings of TLS, and against the list of daemons.
-func (c *Config) etcdProblems() (out []keyedProblem) {
-	add := func(s Severity, text, hint string, keys ...string) {
-		out = append(out, keyedProblem{Problem{Severity: s, Text: text, Hint: hint}, keys})
-	}
+func (c *Config) etcdProblems() (out keyedProblems) {
 	out = c.etcdMetricsProblems()
 	list, err := ParseEtcdListen(c.Etcd.Listen)
 	if err != nil { // there is no port
@@ -176,7 +173,7 @@ func (c *Config) etcdProblems() (out []keyedProblem) {
 	}
 	hasTLS := slices.ContainsFunc(list, func(a EtcdAddress) bool { return a.TLS })
 	if hasTLS && c.TLS.CertFile == "" && c.Certificate == nil {
-		add(Error, "EtcdListen has https://, but the daemon has no certificate", "set TLSCertificate and TLSKey",
+		out.add(Error, "EtcdListen has https://, but the daemon has no certificate", "set TLSCertificate and TLSKey",
 			"EtcdListen", "TLSCertificate")
 	}
 	needsCertificates := hasTLS && c.TLS.ClientCAFile != "" && c.TLS.ClientAuth != clientAuthOptional
@@ -185,17 +182,18 @@ func (c *Config) etcdProblems() (out []keyedProblem) {
 		switch {
 		case a.TLS || a.IsLoopback():
 		case c.origins["TLSRequired"].Kind == Derived:
-			add(Error, "clients need a certificate, but EtcdListen has "+a.URL()+" without TLS",
+			out.add(Error, "clients need a certificate, but EtcdListen has "+a.URL()+" without TLS",
 				hint+"; to admit clients without TLS, "+advice.AllowPlain.For(c.Reader), "EtcdListen", "TLSClientCA")
 		case c.TLS.Required:
-			add(Error, "TLSRequired is set, but EtcdListen has "+a.URL()+" without TLS", hint, "EtcdListen", "TLSRequired")
+			out.add(Error, "TLSRequired is set, but EtcdListen has "+a.URL()+" without TLS",
+				hint, "EtcdListen", "TLSRequired")
 		case needsCertificates:
-			add(Warning, "TLSClientCA demands certificates, so the daemon refuses the clients of "+a.URL()+" in EtcdListen",
+			out.add(Warning, "TLSClientCA demands certificates, so the daemon refuses the clients of "+a.URL()+" in EtcdListen",
 				hint, "EtcdListen", "TLSClientCA")
 		}
 	}
 	if c.origins["EtcdAdvertise"].Kind == FromFile && len(c.Daemons) > 1 {
-		add(Warning, "EtcdAdvertise gives all daemons of this file one URL, so clients of the member list find only that",
+		out.add(Warning, "EtcdAdvertise gives all daemons of this file one URL, so clients of the member list find only that",
 			"unless a load balancer has this URL, remove the line, or give each daemon its own --etcd-advertise",
 			"EtcdAdvertise")
 	}
@@ -203,11 +201,8 @@ func (c *Config) etcdProblems() (out []keyedProblem) {
 }
 
 // etcdMetricsProblems checks EtcdMetricsListen. Its addresses serve no keys, so they need neither TLS nor credentials.
-func (c *Config) etcdMetricsProblems() (out []keyedProblem) {
-	add := func(text, hint, other string) {
-		problem := Problem{Severity: Error, Text: text, Hint: hint}
-		out = append(out, keyedProblem{problem, []string{"EtcdMetricsListen", other}})
-	}
+func (c *Config) etcdMetricsProblems() (out keyedProblems) {
+	add := func(text, hint, other string) { out.add(Error, text, hint, "EtcdMetricsListen", other) }
 	list, _ := ParseEtcdListen(c.Etcd.MetricsListen)
 	forKeys, _ := ParseEtcdListen(c.Etcd.Listen)
 	if len(list) > 0 && len(forKeys) == 0 {

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -172,13 +173,8 @@ func Diff(here, there Facts, labels [2]string) []string {
 	either("PrimaryRule", here.Majority, there.Majority, PrimaryMajority, PrimaryNone)
 	either("source of the list of daemons", here.Ranked, there.Ranked, "a file", "a list of peers")
 	name := func(id uint32, where Facts) string {
-		if n, ok := here.names[id]; ok {
-			return n
-		}
-		if n, ok := there.names[id]; ok {
-			return n
-		}
-		return fmt.Sprintf("a daemon with an unknown name (number %d in its list)", where.index(id)+1)
+		unknown := fmt.Sprintf("a daemon with an unknown name (number %d in its list)", where.index(id)+1)
+		return cmp.Or(here.names[id], there.names[id], unknown)
 	}
 	var common []DaemonFact // in the order of here
 	for _, d := range here.Daemons {

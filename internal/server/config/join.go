@@ -3,11 +3,8 @@
 package config
 
 import (
-	"fmt"
 	"slices"
 	"strings"
-
-	"evensong/internal/proto/replica"
 )
 
 // joined is the field of Join. In a flag or a variable, addresses mean true, and are further peers.
@@ -41,32 +38,18 @@ func (c *Config) ExpectsPeers() bool { return c.Ranked || !c.Data.Join }
 // FirstVoters returns the short names of the setting.
 func (c *Config) FirstVoters() []string { return shortNames(c.Data.FirstVoters) }
 
-func (c *Config) setFirstVoters(names []string) error {
-	if err := checkNames("FirstVoters", names); err != nil {
-		return err
-	}
-	if len(names) > replica.MaxVoters {
-		return fmt.Errorf("FirstVoters has %s; use 1 to %d", count(len(names), "name"), replica.MaxVoters)
-	}
-	c.Data.FirstVoters = names
-	return nil
-}
-
 // joinProblems checks FirstVoters against the other settings.
-func (c *Config) joinProblems() []keyedProblem {
-	p := Problem{Severity: Error}
+func (c *Config) joinProblems() (out keyedProblems) {
+	const key = "FirstVoters"
 	switch voters, hasPeers := len(c.Data.FirstVoters), len(c.Daemons) > 1; {
 	case voters == 0:
-		return nil
 	case !c.Data.Join:
-		p.Text, p.Hint = "FirstVoters needs Join", "set Join, with an address that resolves to all members"
+		out.add(Error, "FirstVoters needs Join", "set Join, with an address that resolves to all members", key)
 	case voters == 1 && hasPeers:
-		p.Text = "a single first voter would begin a second cluster after the loss of its disk"
-		p.Hint = "list three names, or remove FirstVoters and bootstrap once"
+		out.add(Error, "a single first voter would begin a second cluster after the loss of its disk",
+			"list three names, or remove FirstVoters and bootstrap once", key)
 	case voters > 1 && !hasPeers:
-		p.Text, p.Hint = "FirstVoters needs a join address", "join at a host name that resolves to all members"
-	default:
-		return nil
+		out.add(Error, "FirstVoters needs a join address", "join at a host name that resolves to all members", key)
 	}
-	return []keyedProblem{{p, []string{"FirstVoters"}}}
+	return out
 }

@@ -3,6 +3,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -349,10 +350,8 @@ func ParseHost(s string) (Daemon, error) {
 		return Daemon{}, err
 	case e.addr.IsValid() && (e.addr.IsUnspecified() || e.addr.IsMulticast()):
 		return Daemon{}, fmt.Errorf("%s is not the address of a host", e.addr)
-	case e.port == 0:
-		e.port = DefaultPort
 	}
-	return Daemon{Host: e.host, Addr: netip.AddrPortFrom(e.addr, e.port)}, nil
+	return Daemon{Host: e.host, Addr: netip.AddrPortFrom(e.addr, cmp.Or(e.port, DefaultPort))}, nil
 }
 
 func parsePeer(s string) (Daemon, error) {
@@ -377,10 +376,7 @@ func (c *Config) setBind(list []string) error {
 		if !e.addr.IsValid() || e.addr.IsMulticast() {
 			return fmt.Errorf("%q is not an IP address; use an address of this machine, not a host name", s)
 		}
-		if e.port == 0 {
-			e.port = DefaultPort
-		}
-		out = append(out, netip.AddrPortFrom(e.addr, e.port))
+		out = append(out, netip.AddrPortFrom(e.addr, cmp.Or(e.port, DefaultPort)))
 	}
 	c.Local.Bind = out
 	return nil

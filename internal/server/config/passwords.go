@@ -49,13 +49,10 @@ func parsePasswords(file string, data []byte) (passwords, Problems) {
 		r.report(Warning, 1, passwordHint, "the file lists no user, so the method PWORD refuses every client")
 	}
 	if len(r.weak) > 0 {
-		others := ""
-		if n := len(r.weak) - 1; n > 0 {
-			others = fmt.Sprintf(" (also in %s)", count(n, "more line"))
-		}
 		r.line = r.lines[r.weak[0]]
 		r.report(Warning, 1, `replace the line with the output of "evensong config password USER"`,
-			"user %s has an old crypt hash, so only 8 characters of the password count%s", shown(r.weak[0]), others)
+			"user %s has an old crypt hash, so only 8 characters of the password count%s",
+			shown(r.weak[0]), alsoIn(len(r.weak)-1))
 	}
 	return r.users, r.problems.sorted()
 }

@@ -96,11 +96,8 @@ func (c *Config) SharedAdvertise() (warning Problem, isShared bool) {
 }
 
 // peeringProblems are relations between the values of Peering.
-func (c *Config) peeringProblems() (out []keyedProblem) {
+func (c *Config) peeringProblems() (out keyedProblems) {
 	p := &c.Peering
-	add := func(keys []string, hint, text string) {
-		out = append(out, keyedProblem{Problem{Severity: Error, Text: text, Hint: hint}, keys})
-	}
 	var present, missing []string
 	for _, s := range [][2]string{
 		{"PeerCA", p.CAFile}, {"PeerCertificate", p.CertFile}, {"PeerKey", p.KeyFile}, {"PeerName", p.Name},
@@ -112,7 +109,8 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 		}
 	}
 	if len(present) > 0 && len(missing) > 0 {
-		add(present, "add "+strings.Join(missing, ", "), "mutual TLS needs PeerCA, PeerCertificate, PeerKey and PeerName")
+		out.add(Error, "mutual TLS needs PeerCA, PeerCertificate, PeerKey and PeerName",
+			"add "+strings.Join(missing, ", "), present...)
 	}
 	if warning, isShared := c.SharedAdvertise(); isShared && (p.Mode() != TransportUDP || p.Host != "") {
 		out = append(out, keyedProblem{warning, []string{"Advertise"}})
@@ -122,13 +120,14 @@ func (c *Config) peeringProblems() (out []keyedProblem) {
 	}
 	const hint = "set Transport to tcp, or to both while a running cluster switches"
 	if len(present) > 0 || p.Certificate != nil {
-		add(append(present, "Transport"), hint, "mutual TLS does not protect UDP")
+		out.add(Error, "mutual TLS does not protect UDP", hint, append(present, "Transport")...)
 	}
 	if p.HasOwnStreams {
-		add([]string{"Transport"}, hint, "the ring cannot use Streams on UDP")
+		out.add(Error, "the ring cannot use Streams on UDP", hint, "Transport")
 	}
 	if p.Advertise.IsValid() {
-		add([]string{"Advertise", "Transport"}, "use a host name, or "+hint, "an IP address in Advertise has no effect on UDP")
+		out.add(Error, "an IP address in Advertise has no effect on UDP", "use a host name, or "+hint,
+			"Advertise", "Transport")
 	}
 	return out
 }

@@ -29,15 +29,7 @@ const (
 
 // String is the lower-case word that stands in messages and in JSON.
 func (s Severity) String() string {
-	switch s {
-	case Error:
-		return "error"
-	case Warning:
-		return "warning"
-	case Notice:
-		return "notice"
-	}
-	return fmt.Sprintf("Severity(%d)", uint8(s))
+	return [...]string{Error: "error", Warning: "warning", Notice: "notice"}[s]
 }
 
 // MarshalText is String, for JSON.
@@ -102,10 +94,11 @@ func (ps Problems) Error() string {
 func (ps Problems) ExitCode() int { return ExitStatus }
 
 // Errors counts the problems that keep the configuration from being used.
-func (ps Problems) Errors() int {
-	n := 0
+func (ps Problems) Errors() int { return ps.count(Error) }
+
+func (ps Problems) count(s Severity) (n int) {
 	for _, p := range ps {
-		if p.Severity == Error {
+		if p.Severity == s {
 			n++
 		}
 	}
@@ -146,6 +139,14 @@ func printable(s string) string {
 		}
 		return r
 	}, s)
+}
+
+// alsoIn ends the text of a problem that further lines have, too.
+func alsoIn(lines int) string {
+	if lines == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" (also in %s)", count(lines, "more line"))
 }
 
 // minBeginning is how long the beginning of a candidate must be to stand for it.

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"regexp"
 	"strings"
 	"text/tabwriter"
 )
@@ -111,12 +112,8 @@ func NewReport(c *Config, err error) Report {
 		r.Segments = append(r.Segments, row)
 	}
 	r.Values = c.values()
-	rules := c.Auth.Rules
-	if c.Access != nil && c.Access.Rules != nil {
-		rules = c.Access.Rules.List
-	}
-	for i := range rules {
-		r.Rules = append(r.Rules, ReportRule{rules[i].Text, rules[i].Where})
+	for _, rule := range c.rules() {
+		r.Rules = append(r.Rules, ReportRule{rule.Text, rule.Where})
 	}
 	return r
 }
@@ -204,61 +201,36 @@ func (r Report) WriteText(w io.Writer, opts TextOptions) error {
 	}
 	table("SEGMENT\tKIND\tADDRESS\tPORT\tDAEMONS", rows)
 	rows = nil
-	for _, v := range r.Values {
-		if v.Value == "" && !opts.All {
-			continue
-		}
-		row := []string{v.Key}
+	columns := func(first, origin, last string) []string {
 		if opts.Origin {
-			row = append(row, v.Origin.String())
+			return []string{first, origin, last}
 		}
-		rows = append(rows, append(row, cmp.Or(v.Value, "-")))
+		return []string{first, last}
 	}
-	title := "SETTING\tVALUE"
-	if opts.Origin {
-		title = "SETTING\tORIGIN\tVALUE"
+	for _, v := range r.Values {
+		if v.Value != "" || opts.All {
+			rows = append(rows, columns(v.Key, v.Origin.String(), cmp.Or(v.Value, "-")))
+		}
 	}
-	table(title, rows)
+	table(strings.Join(columns("SETTING", "ORIGIN", "VALUE"), "\t"), rows)
 	rows = nil
 	for i, rule := range r.Rules {
-		row := []string{fmt.Sprint(i + 1)}
-		if opts.Origin {
-			row = append(row, rule.Where)
-		}
-		rows = append(rows, append(row, rule.Rule))
+		rows = append(rows, columns(fmt.Sprint(i+1), rule.Where, rule.Rule))
 	}
-	title = "RULE\tACCESS"
-	if opts.Origin {
-		title = "RULE\tORIGIN\tACCESS"
-	}
-	table(title, rows)
+	table(strings.Join(columns("RULE", "ORIGIN", "ACCESS"), "\t"), rows)
 	fmt.Fprintln(&b, r.Summary())
-	out := trimLines(b.String())
-	_, err := io.WriteString(w, out)
+	_, err := io.WriteString(w, trailingSpaces.ReplaceAllString(b.String(), ""))
 	return err
 }
 
 // Summary is one line: "spread.conf: 3 daemons, 1 segment: no errors, 2 warnings, 1 notice". Where there is no notice
 // it says nothing of them: they are no faults.
 func (r Report) Summary() string {
-	var errs, warnings, notices int
-	for _, p := range r.Problems {
-		switch p.Severity {
-		case Error:
-			errs++
-		case Warning:
-			warnings++
-		case Notice:
-			notices++
-		}
-	}
-	file := r.File
-	if file == "" {
-		file = "configuration"
-	}
-	text := fmt.Sprintf("%s: %s, %s: %s, %s", file, count(len(r.Daemons), "daemon"), count(len(r.Segments), "segment"),
-		count(errs, "error"), count(warnings, "warning"))
-	if notices > 0 {
+	problems := Problems(r.Problems)
+	text := fmt.Sprintf("%s: %s, %s: %s, %s", cmp.Or(r.File, "configuration"),
+		count(len(r.Daemons), "daemon"), count(len(r.Segments), "segment"),
+		count(problems.Errors(), "error"), count(problems.count(Warning), "warning"))
+	if notices := problems.count(Notice); notices > 0 {
 		text += ", " + count(notices, "notice")
 	}
 	return text
@@ -294,11 +266,5 @@ func (d ReportDaemon) interfaces() string {
 	return strings.Join(out, ", ")
 }
 
-// trimLines removes the spaces that the last column of a table leaves at the ends of lines.
-func trimLines(s string) string {
-	lines := strings.Split(s, "\n")
-	for i := range lines {
-		lines[i] = strings.TrimRight(lines[i], " ")
-	}
-	return strings.Join(lines, "\n")
-}
+// trailingSpaces matches the spaces that the last column of a table leaves at the ends of lines.
+var trailingSpaces = regexp.MustCompile(`(?m) +$`)

@@ -138,7 +138,17 @@ func (c *Config) forgetLoopback() (problems Problems) {
 
 // Is6 reports whether the daemons of a segment have IPv6 addresses. A daemon that does not know its own address
 // receives at all addresses of this kind.
-func (c *Config) Is6(segment int) bool { return c.segmentIs6(&c.Segments[segment]) }
+func (c *Config) Is6(segment int) bool {
+	if c.IPVersion != 0 {
+		return c.IPVersion == 6
+	}
+	for _, i := range c.Segments[segment].Daemons {
+		if a := c.Daemons[i].Addr.Addr(); a.IsValid() {
+			return a.Is6()
+		}
+	}
+	return false
+}
 
 // KeepAddresses gives each daemon whose host name was not found its address in before. The daemon may still run,
 // although the resolver does not answer. c is a result of Resolve that the caller has not shared.
@@ -280,16 +290,11 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 		func(d Daemon) string { return matchAddress(d, func(a netip.Addr) bool { return a.IsLoopback() }) },
 	}
 	for n, test := range tests {
-		id := Identity{Index: -1}
-		for i, d := range c.Daemons {
-			if by := test(d); by != "" {
-				id.Index, id.By = i, by
-				break
-			}
-		}
-		if id.Index < 0 {
+		found := slices.IndexFunc(c.Daemons, func(d Daemon) bool { return test(d) != "" })
+		if found < 0 {
 			continue
 		}
+		id := Identity{Index: found, By: test(c.Daemons[found])}
 		twin := c.twinOf(id.Index)
 		if twin >= 0 && strings.HasPrefix(id.By, "address") {
 			text := fmt.Sprintf("daemons %q and %q both have this machine's %s",
@@ -304,10 +309,7 @@ func Identify(c *Config, name string, host func() (Host, error)) (Identity, erro
 		}
 		return id, nil
 	}
-	var addrs []string
-	for _, a := range here.Addrs {
-		addrs = append(addrs, a.String())
-	}
+	addrs := texts(here.Addrs)
 	return Identity{Index: -1}, identityProblem(c,
 		fmt.Sprintf("no daemon in the file matches this machine, which has the name %q and the addresses %s", here.Name, strings.Join(addrs, ", ")),
 		"choose a daemon with -n: "+strings.Join(c.Names(), ", "))

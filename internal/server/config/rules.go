@@ -3,7 +3,6 @@
 package config
 
 import (
-	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -180,7 +179,7 @@ func (r *reader) condition(rule *access.Rule, key, value token) {
 			r.errorf(value.place, "remove the comma, or the condition", "condition %s has an empty entry", key.value)
 			return
 		}
-		if err := r.entry(rule, key.value, e, value.place); err != nil {
+		if !r.entry(rule, key.value, e, value.place) {
 			return
 		}
 		if slices.Contains(nameConditions, key.value) {
@@ -189,14 +188,11 @@ func (r *reader) condition(rule *access.Rule, key, value token) {
 	}
 }
 
-// errReported ends reading a condition after a problem was reported.
-var errReported = errors.New("reported")
-
-// entry reads one entry of a condition.
-func (r *reader) entry(rule *access.Rule, key, e string, pos place) error {
-	bad := func(hint, format string, args ...any) error {
+// entry reads one entry of a condition, and reports whether it is correct.
+func (r *reader) entry(rule *access.Rule, key, e string, pos place) bool {
+	bad := func(hint, format string, args ...any) bool {
 		r.errorf(pos, hint, format, args...)
-		return errReported
+		return false
 	}
 	if len(e) > maxPattern {
 		return bad("use a shorter value", "an entry of condition %s is too long (%d > %d bytes)", key, len(e), maxPattern)
@@ -224,10 +220,10 @@ func (r *reader) entry(rule *access.Rule, key, e string, pos place) error {
 		switch e {
 		case "unix":
 			rule.From = append(rule.From, access.From{Unix: true})
-			return nil
+			return true
 		case "local":
 			rule.From = append(rule.From, access.From{Net: netip.MustParsePrefix("127.0.0.0/8")}, access.From{Net: netip.MustParsePrefix("::1/128")})
-			return nil
+			return true
 		}
 		p, masked, err := parseNetwork(e)
 		if err != nil {
@@ -253,7 +249,7 @@ func (r *reader) entry(rule *access.Rule, key, e string, pos place) error {
 		}
 		rule.UID = append(rule.UID, access.UIDs{Low: uint32(a), High: uint32(b)})
 	}
-	return nil
+	return true
 }
 
 // ruleText returns the rule for people.

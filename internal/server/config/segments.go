@@ -98,7 +98,7 @@ func (r *reader) finishSegments() {
 		}
 		chosen := addrs[0]
 		if len(addrs) > 1 {
-			v6 := r.cfg.segmentIs6(seg)
+			v6 := r.cfg.Is6(i)
 			if k := slices.IndexFunc(addrs, func(a segmentAddr) bool { return a.IsValid() && a.Is6() == v6 }); k >= 0 {
 				chosen = addrs[k]
 			}
@@ -116,20 +116,6 @@ func (r *reader) finishSegments() {
 				"%s does not look like a broadcast address, but the daemons use it as one", a)
 		}
 	}
-}
-
-// segmentIs6 reports whether the daemons of a segment have IPv6 addresses, as far as a file tells before names are
-// looked up.
-func (c *Config) segmentIs6(seg *Segment) bool {
-	if c.IPVersion != 0 {
-		return c.IPVersion == 6
-	}
-	for _, i := range seg.Daemons {
-		if a := c.Daemons[i].Addr.Addr(); a.IsValid() {
-			return a.Is6()
-		}
-	}
-	return false
 }
 
 // segmentKind decides how a packet reaches the daemons of a segment. An address that would reach less than two of them

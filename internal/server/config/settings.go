@@ -204,9 +204,7 @@ var settings = []Setting{
 
 	{"Replicated data", "DataVoters", "data-voters", "NAME", "all daemons of the file, at most seven. With two daemons, only the first. Without a file, none", OnRestart,
 		"Initial voters for the replicated data: 1 to 7 daemon names, in braces. More than half of them are a quorum. Must be the same on all daemons. To change the voters later: evensong data voters.",
-		func(c *Config) field {
-			return list("{ a b c }", c.setDataVoters, func() []string { return c.Data.Voters })
-		}},
+		func(c *Config) field { return voterList(&c.Data.Voters, "DataVoters", 1) }},
 	{"Replicated data", "Join", "join", "HOST[:PORT]", "false", OnRestart,
 		"Take the data from the cluster at this address, or with true from a peer. A file takes only true or false. " +
 			"The daemon needs no DataVoters. To create a new cluster: FirstVoters, or evensong data bootstrap.",
@@ -214,9 +212,7 @@ var settings = []Setting{
 	{"Replicated data", "FirstVoters", "first-voters", "NAME", "none", OnRestart,
 		"With Join: 1 to 7 daemons that create the data together if no cluster exists. The join address must " +
 			"resolve to all members. The list needs no change when the voters change.",
-		func(c *Config) field {
-			return list("{ a b c }", c.setFirstVoters, func() []string { return c.Data.FirstVoters })
-		}},
+		func(c *Config) field { return voterList(&c.Data.FirstVoters, "FirstVoters", 0) }},
 	{"Replicated data", "DataDurability", "data-durability", "WORD", "disk", OnRestart,
 		"Where voters store updates: disk or memory. With disk, completed updates survive a power failure, and a voter without --state-dir refuses updates. memory is faster. Must be the same on all daemons.",
 		func(c *Config) field { return word(&c.Data.Durability, DataDisk, DataMemory) }},

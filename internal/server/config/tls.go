@@ -38,11 +38,9 @@ const (
 )
 
 // tlsProblems are relations between the values of TLS.
-func (c *Config) tlsProblems() (out []keyedProblem) {
+func (c *Config) tlsProblems() (out keyedProblems) {
 	t := &c.TLS
-	add := func(key, hint, format string, args ...any) {
-		out = append(out, keyedProblem{Problem{Severity: Error, Text: fmt.Sprintf(format, args...), Hint: hint}, []string{key}})
-	}
+	add := func(key, hint, text string) { out.add(Error, text, hint, key) }
 	switch {
 	case t.CertFile != "" && t.KeyFile == "":
 		add("TLSCertificate", "add TLSKey, the file with its key", "TLSCertificate without TLSKey: a certificate needs its key")
@@ -223,11 +221,7 @@ func certificateText(pair *tls.Certificate) string {
 	text := fmt.Sprintf("certificate for %s, valid until %s, SHA-256 %x", CertificateNames(leaf), leaf.NotAfter.UTC().Format("2006-01-02 15:04"), sum[:8])
 	if n := len(pair.Certificate) - 1; n > 0 {
 		sum := sha256.Sum256(slices.Concat(pair.Certificate[1:]...))
-		word := "certificates"
-		if n == 1 {
-			word = "certificate"
-		}
-		text += fmt.Sprintf(", %d intermediate %s, SHA-256 %x", n, word, sum[:4])
+		text += fmt.Sprintf(", %s, SHA-256 %x", count(n, "intermediate certificate"), sum[:4])
 	}
 	return text
 }

@@ -23,7 +23,7 @@ func siteVoters(c *config.Config) []config.Problem {
 	bySite := map[netip.Prefix][]string{}
 	for _, d := range c.Daemons {
 		if a := d.Addr.Addr(); d.Name != "" && a.IsValid() && !a.IsUnspecified() && !a.IsLoopback() {
-			site := siteOf(a)
+			site := config.Network(a)
 			if bySite[site] = append(bySite[site], d.Name); len(bySite[site]) == 1 {
 				firsts = append(firsts, d.Name)
 			}
@@ -44,13 +44,4 @@ func siteVoters(c *config.Config) []config.Problem {
 		}
 	}
 	return nil
-}
-
-// siteOf returns the network of an address, as for config.Config.Wide.
-func siteOf(a netip.Addr) netip.Prefix {
-	bits := 48
-	if a.Is4() {
-		bits = 16
-	}
-	return netip.PrefixFrom(a, bits).Masked()
 }
