@@ -219,11 +219,7 @@ func sessionLimit(c *config.Config, hasTLS bool) int {
 
 // NodeConfig returns the configuration with which Assemble's function builds the machine, without the incarnation.
 func NodeConfig(c *config.Config, self int, b host.Boot) (node.Config, error) {
-	access := c.Access
-	if access == nil {
-		access = &config.Access{}
-	}
-	n, _, err := nodeConfig(c, self, access)
+	n, _, err := nodeConfig(c, self, cmp.Or(c.Access, &config.Access{}))
 	return booted(n, c, self, b), err
 }
 

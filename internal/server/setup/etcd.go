@@ -67,7 +67,10 @@ func etcdProgress(c *config.Config) time.Duration {
 func (p *EtcdPort) configure(c *config.Config, from *parts) {
 	p.progress.Store(int64(etcdProgress(c)))
 	p.limits.Store(new(etcdLimits(c)))
-	p.setAccess(c, from)
+	old := p.access.Swap(newEtcdAccess(c, from))
+	if old != nil {
+		close(old.Replaced)
+	}
 }
 
 // ServeEtcd serves a port until ctx ends, and closes its listeners. Package etcdapi sets it. That package is a module
@@ -112,9 +115,7 @@ func (d *Daemon) openEtcd(c *config.Config) error {
 	d.control.EtcdURL = d.etcd.URL
 	log := d.Config().Logger
 	log.Info("the port for etcd's clients is open", "address", strings.Join(bound, " "), "url", d.etcd.URL)
-	for _, p := range d.parts.etcdWarnings(c, self) {
-		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
-	}
+	logProblems(log, d.parts.etcdWarnings(c, self)...)
 	return nil
 }
 

@@ -57,22 +57,13 @@ type EtcdAccess struct {
 // Access returns the methods and rules that are in force.
 func (p *EtcdPort) Access() *EtcdAccess { return p.access.Load() }
 
-// setAccess puts the settings of a start or a reload in force.
-func (p *EtcdPort) setAccess(c *config.Config, from *parts) {
-	a := newEtcdAccess(from)
-	a.TokenTime = etcdTokenTime(c)
-	old := p.access.Swap(a)
-	if old != nil {
-		close(old.Replaced)
-	}
-}
-
 func etcdTokenTime(c *config.Config) time.Duration {
 	return cmp.Or(c.Etcd.TokenTime, config.DefaultEtcdTokenTime)
 }
 
-func newEtcdAccess(from *parts) *EtcdAccess {
+func newEtcdAccess(c *config.Config, from *parts) *EtcdAccess {
 	a := &EtcdAccess{Replaced: make(chan struct{}), access: from.access, Secrets: [][]byte{nil}}
+	a.TokenTime = etcdTokenTime(c)
 	a.needsTLS = from.node.Session.TLSRequired
 	if from.keys != nil {
 		a.Secrets = from.keys.Derive("evensong etcd tokens")

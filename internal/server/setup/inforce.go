@@ -13,7 +13,6 @@ import (
 	"evensong/internal/server/config"
 	"evensong/internal/server/control"
 	"evensong/internal/server/host"
-	"evensong/internal/server/transport"
 )
 
 // InForce returns the values that a daemon on this machine would use for settings that c leaves open. Keys are those of
@@ -21,11 +20,7 @@ import (
 // name, addresses and sockets are left out.
 func InForce(c *config.Config, self int) (map[string]string, error) {
 	rc, m := RingConfig(c), MembershipConfig(c).WithDefaults()
-	access := c.Access
-	if access == nil {
-		access = &config.Access{}
-	}
-	n, _, err := nodeConfig(c, max(self, 0), access)
+	n, _, err := nodeConfig(c, max(self, 0), cmp.Or(c.Access, &config.Access{}))
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +64,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		return out, nil
 	}
 	d := c.Daemons[self]
-	bind, also, err := bindAddrs(c, d)
+	sockets, err := socketsOf(c, self)
 	if err != nil {
 		return nil, err
 	}
@@ -78,7 +73,7 @@ func InForce(c *config.Config, self int) (map[string]string, error) {
 		return nil, err
 	}
 	out["name"] = d.Name
-	out["bind"] = spaced(transport.Config{Bind: bind, Also: also, AddIPv6: addsIPv6(c, self, bind)}.Addrs())
+	out["bind"] = spaced(sockets.Addrs())
 	out["listen"] = cmp.Or(spaced(listen), config.NoSocket)
 	out["unix-socket"] = strings.Join(unixPaths(c, clientPort(listen, d.Addr.Port())), " ")
 	out["RuntimeDir"] = admin.Dir(c.Local.RuntimeDir)

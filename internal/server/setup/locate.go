@@ -86,7 +86,11 @@ func LogWarnings(log *slog.Logger, c *config.Config, more ...config.Problem) {
 	if p, ok := c.Unsealed(); ok {
 		list = append(list, p)
 	}
-	for _, p := range append(list, more...) {
+	logProblems(log, append(list, more...)...)
+}
+
+func logProblems(log *slog.Logger, problems ...config.Problem) {
+	for _, p := range problems {
 		log.Log(context.Background(), LevelOf(p), "configuration", "reason", p.String())
 	}
 }

@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ type ReloadReport struct {
 
 	overridden []string // changes in the file that a flag or a variable overrides
 	kept       []string // certificates that stay in force
-	advertise  string   // the warning about Advertise in a shared file
+	advertise  []string // the warning about Advertise in a shared file
 }
 
 // Reloadable is a part of the program that takes over new settings while the daemon runs.
@@ -74,22 +75,16 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 		}
 	}
 	d.waiting = r.Restart
-	for _, s := range r.overridden {
-		log.Warn("configuration: a change in the file has no effect", "reason", s)
-		r.Changed = append(r.Changed, s)
+	note := func(text string, reasons []string) {
+		for _, s := range reasons {
+			log.Warn(text, "reason", s)
+		}
+		r.Changed = append(r.Changed, reasons...)
 	}
-	for _, s := range r.kept {
-		log.Warn("configuration: a new certificate is not valid now", "reason", s)
-		r.Changed = append(r.Changed, s)
-	}
-	if r.advertise != "" {
-		log.Warn("configuration", "reason", r.advertise)
-		r.Changed = append(r.Changed, r.advertise)
-	}
-	for _, s := range d.removedVoters(ctx) {
-		log.Warn("configuration: a voter is missing from the file", "reason", s)
-		r.Changed = append(r.Changed, s)
-	}
+	note("configuration: a change in the file has no effect", r.overridden)
+	note("configuration: a new certificate is not valid now", r.kept)
+	note("configuration", r.advertise)
+	note("configuration: a voter is missing from the file", d.removedVoters(ctx))
 	log.Info("configuration reloaded", "changed", len(r.Changed), "restart", len(r.Restart))
 	return r, nil
 }
@@ -192,10 +187,7 @@ func (d *Daemon) read(ctx context.Context, read func(context.Context) (config.Co
 
 // refuse returns an error if the configuration belongs to another daemon or cluster.
 func (d *Daemon) refuse(n *next) error {
-	name, start, file := d.Config().Name, d.cfg.start, n.config.Source
-	if file == "" {
-		file = "the configuration"
-	}
+	name, start, file := d.Config().Name, d.cfg.start, cmp.Or(n.config.Source, "the configuration")
 	if n.self < 0 {
 		return fmt.Errorf("%s does not list this daemon, %s; to remove this daemon, stop it and reload the other daemons", file, name)
 	}
@@ -268,7 +260,7 @@ func (d *Daemon) compare(n *next) {
 	n.changes = config.Changes(d.now, n.config, name)
 	n.report.overridden = config.OverriddenChanges(d.now, n.config)
 	if warning, isShared := n.config.SharedAdvertise(); isShared && len(n.changes) > 0 {
-		n.report.advertise = warning.String()
+		n.report.advertise = []string{warning.String()}
 	}
 	for _, c := range n.changes {
 		if !restart(c) {
@@ -310,7 +302,7 @@ func (d *Daemon) apply(ctx context.Context, n *next) error {
 		return err
 	}
 	if c := n.parts.peerCertificate; c != nil && c.Text != textOf(d.parts.peerCertificate) {
-		d.logWarnings(ctx, c)
+		logProblems(d.Config().Logger, c.Warnings...)
 	}
 	d.now, d.parts = n.config, n.parts
 	if d.etcd != nil {

@@ -124,18 +124,18 @@ func (d *Daemon) followRenewals(ctx context.Context) {
 			}
 		}
 		d.control.RefusedFiles.Store(&refused)
-		checked = d.logExpiries(ctx, checked)
+		checked = d.logExpiries(checked)
 	}
 }
 
 // logExpiries warns of the certificates in use that have come near their end since a time, or have reached it. It
 // returns the time for the next call.
-func (d *Daemon) logExpiries(ctx context.Context, since time.Time) time.Time {
+func (d *Daemon) logExpiries(since time.Time) time.Time {
 	d.reloading.Lock()
 	defer d.reloading.Unlock()
 	now := time.Now()
-	d.logProblems(ctx, d.parts.certificate.NewWarnings("TLSCertificate", since, now))
-	d.logProblems(ctx, d.parts.peerCertificate.NewWarnings("PeerCertificate", since, now))
+	logProblems(d.Config().Logger, d.parts.certificate.NewWarnings("TLSCertificate", since, now)...)
+	logProblems(d.Config().Logger, d.parts.peerCertificate.NewWarnings("PeerCertificate", since, now)...)
 	return now
 }
 
@@ -175,12 +175,12 @@ func (d *Daemon) renew(ctx context.Context, w *fileWatch) (text string, err erro
 	err = d.Change(ctx, func(*node.Machine, time.Duration, *host.Effects) { d.Reconfigure(&settings) })
 	d.CloseUntrusted()
 	d.checkAddresses()
-	d.logWarnings(ctx, next.Certificate)
+	logProblems(d.Config().Logger, next.Certificate.Warnings...)
 	return next.Certificate.Text, err
 }
 
 // renewForPeers is renew for the mutual TLS between daemons.
-func (d *Daemon) renewForPeers(ctx context.Context, w *fileWatch) (text string, err error) {
+func (d *Daemon) renewForPeers(_ context.Context, w *fileWatch) (text string, err error) {
 	d.reloading.Lock()
 	defer d.reloading.Unlock()
 	if d.now == nil || d.now.Peering.CAFile == "" || d.cfg.Streams.Trust == nil {
@@ -201,7 +201,7 @@ func (d *Daemon) renewForPeers(ctx context.Context, w *fileWatch) (text string, 
 	d.parts.peerCertificate = p.Certificate
 	d.renewTrust()
 	d.showPeerCertificate()
-	d.logWarnings(ctx, p.Certificate)
+	logProblems(d.Config().Logger, p.Certificate.Warnings...)
 	return p.Certificate.Text, nil
 }
 
@@ -272,14 +272,4 @@ func (d *Daemon) keepValid(n *next) error {
 	return errors.Join(
 		keep("TLSCertificate", &c.Certificate, d.parts.certificate, c.TLS == d.now.TLS),
 		keep("PeerCertificate", &c.Peering.Certificate, d.parts.peerCertificate, files(c) == files(d.now)))
-}
-
-func (d *Daemon) logWarnings(ctx context.Context, c *config.Certificate) {
-	d.logProblems(ctx, c.Warnings)
-}
-
-func (d *Daemon) logProblems(ctx context.Context, problems config.Problems) {
-	for _, p := range problems {
-		d.Config().Logger.Log(ctx, LevelOf(p), "configuration", "reason", p.String())
-	}
 }

@@ -20,14 +20,14 @@ import (
 
 // Rights is the identity that a daemon takes after a start by root.
 type Rights struct {
-	User, Group string // names or numbers; an empty group is the user's own
-	uid, gid    int
+	User     string // a name or a number
+	uid, gid int
 }
 
 // FindRights looks the identity up. A number needs no entry in the user database, as in containers; its group has the
 // same number if none is given. An unknown name is an error: a daemon told to give up its rights must not keep them.
 func FindRights(name, group string) (*Rights, error) {
-	r := &Rights{User: name, Group: group}
+	r := &Rights{User: name}
 	u, err := user.Lookup(name)
 	if _, unknown := errors.AsType[user.UnknownUserError](err); unknown {
 		if id, numeric := number(name); numeric {

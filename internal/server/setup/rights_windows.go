@@ -6,7 +6,7 @@ import "errors"
 
 // Rights is the identity that a daemon takes after root has started it. Windows has none: services run as the user that
 // their manager names.
-type Rights struct{ User, Group string }
+type Rights struct{ User string }
 
 // FindRights fails: see Rights.
 func FindRights(string, string) (*Rights, error) {
