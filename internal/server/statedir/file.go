@@ -49,6 +49,23 @@ func decodeLine[T any](b []byte, title, format string, encode func(T) []byte) (T
 	return none, errDamaged
 }
 
+// readLine decodes a file with one line. A missing file is no error. content names the value, for errors.
+func readLine[T any](dir, name, content string, decode func([]byte) (T, error)) (value T, exists bool, err error) {
+	path := filepath.Join(dir, name)
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return value, false, nil
+	}
+	if err != nil {
+		return value, true, fmt.Errorf("cannot read %s: %w", content, err)
+	}
+	value, err = decode(b)
+	if err != nil {
+		return value, true, fmt.Errorf("%s: %w", path, err)
+	}
+	return value, true, nil
+}
+
 // WithAdvice adds to the error of a file that cannot be read what the operator must do.
 func WithAdvice(err error) error {
 	if errors.Is(err, fs.ErrPermission) {

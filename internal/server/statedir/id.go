@@ -5,10 +5,7 @@ package statedir
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 
 	"evensong/internal/server/wal"
 )
@@ -25,18 +22,11 @@ func decodeID(b []byte) (uint64, error) { return decodeLine(b, "evensong daemon 
 
 // ReadID reads IDFile. The ID is zero if the file is damaged or missing.
 func ReadID(dir string) (id uint64, exists bool, err error) {
-	path := filepath.Join(dir, IDFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, false, nil
+	id, exists, err = readLine(dir, IDFile, "the ID of the daemon", decodeID)
+	if errors.Is(err, errDamaged) {
+		return 0, true, nil
 	}
-	if err != nil {
-		return 0, true, fmt.Errorf("cannot read the ID of the daemon: %w", err)
-	}
-	if id, err = decodeID(b); errors.Is(err, errNewer) {
-		return 0, true, fmt.Errorf("%s: %w", path, err)
-	}
-	return id, true, nil
+	return id, exists, err
 }
 
 // LoadID returns the number of the daemon, and draws it at the first start. If its file is damaged or missing, the

@@ -5,8 +5,6 @@ package statedir
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 )
@@ -26,25 +24,21 @@ func encodeIdentity(identity string) []byte {
 	return withChecksum(fmt.Appendf(nil, "evensong identity 1 %s ", identity))
 }
 
+func decodeIdentity(b []byte) (string, error) {
+	return decodeLine(b, "evensong identity ", "%s", encodeIdentity)
+}
+
 // readIdentity compares IdentityFile with its content. A missing or damaged file proves nothing.
 func readIdentity(dir string) (isCopy, isMarked bool, err error) {
-	path := filepath.Join(dir, IdentityFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	recorded, exists, err := readLine(dir, IdentityFile, "the identity of the state directory", decodeIdentity)
+	if !exists || errors.Is(err, errDamaged) {
 		return false, false, nil
 	}
 	if err != nil {
-		return false, false, fmt.Errorf("cannot read the identity of the state directory: %w", err)
-	}
-	recorded, err := decodeLine(b, "evensong identity ", "%s", encodeIdentity)
-	if errors.Is(err, errDamaged) {
-		return false, false, nil
-	}
-	if err != nil {
-		return false, false, fmt.Errorf("%s: %w", path, err)
+		return false, false, err
 	}
 	recorded, isMarked = strings.CutSuffix(recorded, copyMark)
-	actual := identityOf(path)
+	actual := identityOf(filepath.Join(dir, IdentityFile))
 	return actual != "" && actual != recorded, isMarked, nil
 }
 

@@ -5,9 +5,6 @@ package statedir
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
-	"path/filepath"
 
 	"evensong/internal/proto/replica"
 	"evensong/internal/server/disk"
@@ -21,24 +18,17 @@ func encodeJump(seq uint64) []byte {
 	return withChecksum(fmt.Appendf(nil, "evensong ring-jump 1 %d ", seq))
 }
 
+func decodeJump(b []byte) (uint64, error) {
+	return decodeLine(b, "evensong ring-jump ", "%d", encodeJump)
+}
+
 // readJump returns zero without a file. A damaged file still proves a loss.
 func readJump(dir string) (uint64, error) {
-	path := filepath.Join(dir, JumpFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("cannot read the stored ring number: %w", err)
-	}
-	seq, err := decodeLine(b, "evensong ring-jump ", "%d", encodeJump)
+	seq, _, err := readLine(dir, JumpFile, "the stored ring number", decodeJump)
 	if errors.Is(err, errDamaged) {
 		return replica.UnknownJump, nil
 	}
-	if err != nil {
-		return 0, fmt.Errorf("%s: %w", path, err)
-	}
-	return seq, nil
+	return seq, err
 }
 
 // writeJump replaces the file. On a full disk it leaves an empty one, so that the next start jumps again.

@@ -5,7 +5,6 @@ package statedir
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -27,19 +26,8 @@ func decodeRing(b []byte) (uint64, error) { return decodeLine(b, "evensong ring 
 
 // ReadRing returns the stored ring sequence number, or zero if there was never one.
 func ReadRing(dir string) (uint64, error) {
-	path := filepath.Join(dir, RingFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, fmt.Errorf("cannot read the stored ring number: %w", err)
-	}
-	seq, err := decodeRing(b)
-	if err != nil {
-		return 0, fmt.Errorf("%s: %w", path, err)
-	}
-	return seq, nil
+	seq, _, err := readLine(dir, RingFile, "the stored ring number", decodeRing)
+	return seq, err
 }
 
 // writeRing replaces the stored number. On a full disk it overwrites the file, which needs no space. The line is
