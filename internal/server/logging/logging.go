@@ -12,6 +12,7 @@ package logging
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -47,9 +48,8 @@ type Log struct {
 	out   *outlet  // to file, or stderr
 	inner slog.Handler
 	level slog.LevelVar
-	types map[string]bool // nil: all
-	start bool            // the daemon starts: warnings of all types are written
-	stamp stamper         // between inner and the file, if there is a time format
+	start bool    // the daemon starts: warnings of all types are written
+	stamp stamper // between inner and the file, if there is a time format
 }
 
 // Open starts a log. host replaces %h in the name of the file. Without a file, lines go to stderr. The log is usable
@@ -100,13 +100,6 @@ func (l *Log) Prepare(cfg config.Log) (apply, discard func(), err error) {
 		}
 		l.cfg = cfg
 		l.level.Set(cfg.Level())
-		l.types = nil
-		if cfg.Flags != nil {
-			l.types = map[string]bool{}
-			for _, f := range cfg.Flags {
-				l.types[f] = true
-			}
-		}
 		l.build()
 	}
 	discard = func() {
@@ -275,7 +268,8 @@ func (l *Log) wanted(level slog.Level, event string) bool {
 	if level >= slog.LevelError {
 		return true
 	}
-	return level >= l.level.Level() && (l.types == nil || l.types[event] || event == Print || l.start && level >= slog.LevelWarn)
+	isSelected := l.cfg.Flags == nil || slices.Contains(l.cfg.Flags, event)
+	return level >= l.level.Level() && (isSelected || event == Print || l.start && level >= slog.LevelWarn)
 }
 
 // stamper adds the time at the beginning of each line. The text handler writes a line with one Write, under the lock of
@@ -307,9 +301,7 @@ func stamp(t time.Time, format string, precise bool) string {
 			format = inner
 		}
 	}
-	if format == "" {
-		format = builtinFormat
-	}
+	format = cmp.Or(format, builtinFormat)
 	text := timefmt.Format(t, format)
 	if !precise {
 		return text
