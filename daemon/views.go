@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"reflect"
 	"slices"
 	"time"
 
@@ -48,7 +49,7 @@ func (d *Daemon) Views(ctx context.Context) iter.Seq2[View, error] {
 				yield(View{}, err)
 				return
 			}
-			if last == nil || !v.equals(last) {
+			if last == nil || !reflect.DeepEqual(v, *last) {
 				last = &View{slices.Clone(v.Members), v.Quorum, slices.Clone(v.MayStop)} // the caller may change v
 				if !yield(v, nil) {
 					return
@@ -96,8 +97,4 @@ func (s *Status) view() View {
 	}
 	slices.SortFunc(v.Members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
 	return v
-}
-
-func (v *View) equals(other *View) bool {
-	return v.Quorum == other.Quorum && slices.Equal(v.Members, other.Members) && slices.Equal(v.MayStop, other.MayStop)
 }

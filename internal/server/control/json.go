@@ -21,9 +21,6 @@ type asks struct {
 
 // add returns the number of a request. The answer goes to the channel.
 func (a *asks) add(answer chan<- *datajson.Answer) uint64 {
-	if a.waiting == nil {
-		a.waiting = map[uint64]chan<- *datajson.Answer{}
-	}
 	a.last++
 	a.waiting[node.Outside+a.last] = answer
 	return node.Outside + a.last

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"path/filepath"
 	"slices"
@@ -20,6 +21,7 @@ import (
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/longname"
 	"evensong/internal/proto/advice"
+	"evensong/internal/proto/datajson"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
 	"evensong/internal/server/listener"
@@ -142,6 +144,8 @@ func New(cfg *Config, h *host.Config) (*Control, error) {
 		return nil, err
 	}
 	c := &Control{changed: make(chan struct{}, 1), drain: drain{over: make(chan struct{}), told: make(chan struct{})}}
+	c.asks.waiting = map[uint64]chan<- *datajson.Answer{}
+	c.calls = calls{last: rand.Uint64(), waiting: map[uint64]call{}}
 	c.cfg.Store(cfg)
 	h.Replies, h.Messages, h.Changed = c.asks.answer, c.handleMessage, c.handleChange
 	h.Background = append(h.Background, c.run, c.introduce)

@@ -279,9 +279,7 @@ func (c *Control) configuration(st *state, out *api.Status) {
 				}
 			}
 		}
-		if m.Segment == 0 {
-			out.Segments++ // of a daemon that no configuration lists
-		} else if !segments[m.Segment] {
+		if m.Segment == 0 || !segments[m.Segment] { // a daemon that no configuration lists has the segment zero
 			segments[m.Segment] = true
 			out.Segments++
 		}

@@ -48,13 +48,12 @@ type Config struct {
 // Listener is an address for clients.
 type Listener struct {
 	net.Listener
-	local bool        // a Unix socket
-	path  string      // of a Unix socket
-	file  os.FileInfo // identifies the socket file that we created
+	path string      // of a Unix socket
+	file os.FileInfo // identifies the socket file that we created
 }
 
 // IsUnix reports whether l is a Unix socket.
-func (l *Listener) IsUnix() bool { return l.local }
+func (l *Listener) IsUnix() bool { return l.path != "" }
 
 // Path returns the path of a Unix socket. It is empty for TCP.
 func (l *Listener) Path() string { return l.path }
@@ -207,7 +206,7 @@ func ListenUnix(path string, mode fs.FileMode, group string) (*Listener, error) 
 		return nil, err
 	}
 	ln.(*net.UnixListener).SetUnlinkOnClose(false)
-	l := &Listener{Listener: ln, local: true, path: path}
+	l := &Listener{Listener: ln, path: path}
 	if gid >= 0 {
 		err = os.Lchown(path, -1, gid)
 	}

@@ -45,6 +45,8 @@ type Checker struct {
 // NewChecker returns a Checker.
 func NewChecker() *Checker {
 	c := &Checker{verified: newVerified(), refused: newRefused(), match: match}
+	c.lanes = lanes{busy: map[laneKey]*lane{}, failed: map[laneKey]failure{}}
+	c.slots.byAddr = map[netip.Addr]*source{}
 	c.slots.free = max(1, runtime.GOMAXPROCS(0)/processorsPerSlot)
 	return c
 }

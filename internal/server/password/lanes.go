@@ -59,10 +59,6 @@ func (ls *lanes) enter(ctx context.Context, source netip.Addr, user string) (*la
 	if l := ls.busy[key]; l != nil {
 		return l, l.waiting.wait(ctx, &ls.mu)
 	}
-	if ls.busy == nil {
-		ls.busy = map[laneKey]*lane{}
-		ls.failed = map[laneKey]failure{}
-	}
 	l := &lane{key: key}
 	ls.busy[key] = l
 	return l, nil

@@ -34,9 +34,6 @@ func (s *slots) take(ctx context.Context, addr netip.Addr) error {
 	}
 	from := s.byAddr[addr]
 	if from == nil {
-		if s.byAddr == nil {
-			s.byAddr = map[netip.Addr]*source{}
-		}
 		from = &source{addr: addr}
 		s.byAddr[addr] = from
 		s.turns = append(s.turns, from)
