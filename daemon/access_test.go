@@ -14,7 +14,7 @@ import (
 	"evensong/internal/testing/testwait"
 )
 
-// TestAccessRules: an embedded daemon judges its clients by rules, and refuses to start with wrong ones.
+// TestAccessRules: an embedded daemon judges its clients by rules.
 func TestAccessRules(t *testing.T) {
 	cfg := Config{
 		Name: "a", Cluster: t.Name(), Bind: loopback, Listen: []netip.AddrPort{netip.MustParseAddrPort("127.0.0.1:0")},
@@ -43,16 +43,12 @@ func TestAccessRules(t *testing.T) {
 	if v, ok := ev.(*client.View); err != nil || !ok || v.Group != "chat" {
 		t.Errorf("got %v, %v", ev, err)
 	}
-
-	cfg.AccessRules = "allow open\nalow join\n"
-	if _, err := Start(t.Context(), cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "AccessRules:2:1: error: a rule begins with allow or deny") {
-		t.Errorf("wrong rules: %v", err)
-	}
 }
 
 // The fields of a Config have the checks of a file: a protection that keeps no client out is an error.
 func TestProtectionWithoutEffect(t *testing.T) {
 	for rules, want := range map[string]string{
+		"allow open\nalow join\n":      "AccessRules:2:1: error: a rule begins with allow or deny",
 		"# generated\n":                "has no access rules",
 		`deny read space="a, b"`:       "does not match the plain name",
 		"deny open cert=bob":           "set ClientAuth and ClientCAs in Config.TLS",

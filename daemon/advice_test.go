@@ -73,7 +73,7 @@ func TestAdviceFitsEmbedders(t *testing.T) {
 		for _, err := range []error{
 			openErr, d.UpgradeData(within(t, time.Second)), d.AddVoter(within(t, time.Second), "c"),
 			d.Export(within(t, time.Second), io.Discard, ExportOptions{}),
-			errors.New(s.Reason), errors.New(fmt.Sprint(s.Problems)), errors.New(lines.take()),
+			errors.New(s.Reason), errors.New(fmt.Sprint(s.Problems)), errors.New(lines.Take()),
 		} {
 			wantError(t, err, "start "+name+",", "Daemon.Recover with the option Empty")
 		}

@@ -36,13 +36,18 @@ var nodeOptions = cmp.Options{
 	cmp.AllowUnexported(node.Config{}, ring.Config{}),
 }
 
-// streamsAt are Streams that only have an address.
-type streamsAt struct {
-	Streams
-	addr netip.AddrPort
+// serveFlags parses the flags of "evensong serve".
+func serveFlags(args ...string) *config.Values {
+	flags := flag.NewFlagSet("serve", flag.PanicOnError)
+	values := config.NewValues(func(v *config.FlagValue, name, usage string) { flags.Var(v, name, usage) })
+	check(flags.Parse(args))
+	return values
 }
 
-func (s streamsAt) Addr() net.Addr { return net.TCPAddrFromAddrPort(s.addr) }
+// nodeDiff returns how the node of an embedded daemon differs from that of "evensong serve".
+func nodeDiff(serve, embedded *config.Config, self int, b host.Boot) string {
+	return cmp.Diff(must(setup.NodeConfig(serve, self, b)), must(setup.NodeConfig(embedded, self, b)), nodeOptions)
+}
 
 // TestSameAsServe: for every setting an embedded daemon runs with the node and ring configuration that "evensong serve"
 // has with the corresponding flags.
@@ -51,6 +56,7 @@ func TestSameAsServe(t *testing.T) {
 	key := write(t, strings.Repeat("01", 31)+"02\n")
 	rules := "deny join group=secret*\n"
 	bind := netip.MustParseAddrPort("127.0.0.1:4803")
+	streams := ownStreams{addr: net.TCPAddrFromAddrPort(bind)}
 	tested := map[string]bool{"Name": true, "Bind": true} // by every row
 	for _, r := range []struct {
 		field string // of Config, which set changes
@@ -78,7 +84,7 @@ func TestSameAsServe(t *testing.T) {
 		{"Transport", func(c *Config) { c.Transport = "both" }, "--transport=both"},
 		{"Advertise", func(c *Config) { c.Transport, c.Advertise = "tcp", netip.MustParseAddrPort("127.0.0.2:80") },
 			"--transport=tcp --advertise=127.0.0.2:80"},
-		{"Streams", func(c *Config) { c.Streams, c.Bind = streamsAt{addr: bind}, netip.AddrPort{} }, "--transport=tcp"},
+		{"Streams", func(c *Config) { c.Streams, c.Bind = streams, netip.AddrPort{} }, "--transport=tcp"},
 		{"PeerTLS", func(c *Config) { c.Transport, c.PeerTLS = "tcp", peerTLS(t) },
 			"--transport=tcp --peer-ca=a --peer-certificate=c --peer-key=k --peer-name=ring"},
 		{"TokenTimeout", func(c *Config) { c.TokenTimeout = 3 * time.Second }, "--token-timeout=3s"},
@@ -98,15 +104,11 @@ func TestSameAsServe(t *testing.T) {
 		{"EtcdMaxTxnOps", func(c *Config) { c.EtcdMaxTxnOps = 1000 }, "--etcd-max-txn-ops=1000"},
 	} {
 		tested[r.field] = true
-		flags := flag.NewFlagSet("serve", flag.ContinueOnError)
-		values := config.NewValues(func(v *config.FlagValue, name, usage string) { flags.Var(v, name, usage) })
 		args := append([]string{"--name=a"}, strings.Fields(r.flags)...)
 		if r.field != "Bind" {
 			args = append(args, "--bind="+bind.String())
 		}
-		if err := flags.Parse(args); err != nil {
-			t.Fatal(err)
-		}
+		values := serveFlags(args...)
 		serve, err := config.Assemble(nil, values, func(string) (string, bool) { return "", false }, os.Hostname)
 		if err != nil {
 			t.Fatalf("%s: %v", r.field, err)
@@ -130,15 +132,7 @@ func TestSameAsServe(t *testing.T) {
 			t.Errorf("%s: DangerousMonitor differs", r.field)
 		}
 		for _, boot := range []host.Boot{{}, {RingSeq: 7, Stable: true, Segments: true, Listen: []netip.AddrPort{netip.MustParseAddrPort("[::]:9")}}} {
-			want, err := setup.NodeConfig(&serve, 0, boot)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got, err := setup.NodeConfig(embedded, 0, boot)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if diff := cmp.Diff(want, got, nodeOptions); diff != "" {
+			if diff := nodeDiff(&serve, embedded, 0, boot); diff != "" {
 				t.Errorf("%s: an embedded daemon differs from %q:\n%s", r.field, r.flags, diff)
 			}
 		}

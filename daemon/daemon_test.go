@@ -30,14 +30,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// cluster starts n daemons on loopback that know each other.
-func cluster(t *testing.T, n int) []*Daemon {
-	t.Helper()
-	return keyed(t, n, "")
-}
-
-// keyed is cluster with a file that has the cluster's key.
-func keyed(t *testing.T, n int, file string) (ds []*Daemon) {
+// cluster starts n daemons on loopback that know each other. file has the cluster's key, or is empty.
+func cluster(t *testing.T, n int, file string) (ds []*Daemon) {
 	t.Helper()
 	for _, cfg := range members(t, n, func(c *Config) { c.Voters, c.Listen = nil, []netip.AddrPort{loopback} }) {
 		cfg.Cluster, cfg.ClusterKeyFile = t.Name(), file
@@ -58,21 +52,16 @@ func waitMembers(t *testing.T, d *Daemon, want ...string) {
 	}, d.Name(), " has members ", want)
 }
 
-func TestClusterInOneProcess(t *testing.T) { serveClients(t, cluster(t, 3)) }
+func TestClusterInOneProcess(t *testing.T) { serveClients(t, cluster(t, 3, "")) }
 
-// TestSealedClusterInOneProcess: the same, with encryption. A daemon with another key, or with an invalid key file, is
-// not a member.
+// TestSealedClusterInOneProcess: the same, with encryption. A daemon without the key is not a member.
 func TestSealedClusterInOneProcess(t *testing.T) {
-	ds := keyed(t, 3, write(t, strings.Repeat("01", 31)+"02\n"))
+	ds := cluster(t, 3, write(t, strings.Repeat("01", 31)+"02\n"))
 	d := startWithDefaultTimers(t.Context(), t, Config{
 		Name: "d9", Cluster: t.Name(), Bind: loopback, Peers: []netip.AddrPort{ds[1].Addr()},
 	})
 	serveClients(t, ds)
 	waitMembers(t, d, "d9")
-	_, err := Start(t.Context(), Config{Name: "x", Bind: loopback, ClusterKeyFile: filepath.Join(t.TempDir(), "none")})
-	if !errors.Is(err, ErrConfig) {
-		t.Errorf("a key that is not there: %v", err)
-	}
 }
 
 func serveClients(t *testing.T, ds []*Daemon) {
@@ -139,7 +128,7 @@ func serveClients(t *testing.T, ds []*Daemon) {
 
 // Noise from strangers, on either port, does no harm.
 func TestGarbage(t *testing.T) {
-	d := cluster(t, 1)[0]
+	d := cluster(t, 1, "")[0]
 	waitMembers(t, d, "d0")
 	r := rand.New(rand.NewPCG(1, 2))
 	noise := func(n int) []byte {
@@ -223,6 +212,7 @@ func TestStartErrors(t *testing.T) {
 	}{
 		{Config{Name: "y", Bind: d.Addr()}, ErrBind},
 		{Config{Name: "no blanks", Bind: loopback}, ErrConfig},
+		{Config{Name: "y", Bind: loopback, ClusterKeyFile: filepath.Join(t.TempDir(), "none")}, ErrConfig},
 		{Config{Name: "y", Bind: loopback, TokenTimeout: time.Millisecond}, ErrConfig},
 		{Config{Name: "y", Bind: loopback, MaxSessions: -1}, ErrConfig},
 		{Config{Name: "y", Bind: loopback, PeerHosts: []string{"0.0.0.0:4803"}}, ErrConfig},

@@ -69,8 +69,8 @@ func TestUsualShutdown(t *testing.T) {
 				ever := context.Background()
 				ctx, cancel := context.WithCancel(ever)
 				defer cancel()
-				members := newTrio(t)
-				a, b := members.startAll(ctx)
+				members := newService(t, "")
+				a, b := members.startTrio(ctx)
 				other := must(b.Open(ever, ""))
 				open := func() *replicated.Space { return must(a.Open(ctx, "")) }
 				if c.socket {
@@ -125,7 +125,7 @@ func TestUsualShutdown(t *testing.T) {
 func TestDaemonStaysForOneLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(context.Background())
-		a, b := newTrio(t).startAll(ctx)
+		a, b := newService(t, "").startTrio(ctx)
 		s := must(a.Open(ctx, ""))
 		e := elect(ctx, s, must(b.Open(ctx, "")), time.Minute, func() {})
 		begin := time.Now()
@@ -151,7 +151,7 @@ func TestWaiterStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ever := context.Background()
 		ctx, cancel := context.WithCancel(ever)
-		a, b := newTrio(t).startAll(ctx)
+		a, b := newService(t, "").startTrio(ctx)
 		s, other := must(a.Open(ctx, "")), must(b.Open(ctx, ""))
 		m := must(replicated.OpenMap[int](ctx, s, "m"))
 		const puts = 1000
@@ -185,7 +185,7 @@ func TestWaiterStops(t *testing.T) {
 func TestSpaceEndsWithDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		a, _ := newTrio(t).startAll(ctx)
+		a, _ := newService(t, "").startTrio(ctx)
 		s := must(a.Open(ctx, ""))
 		m := must(replicated.OpenMap[int](ctx, s, "m"))
 		check(m.Put(ctx, "k", 1))

@@ -38,7 +38,7 @@ func TestJoin(t *testing.T) {
 		a := s.join("a", "abc", log)
 		_, err := a.Open(within(t, 8*time.Second), "shop")
 		wantError(t, err, "waits for its peers 127.0.0.1:98, 127.0.0.1:99", "Daemon.Bootstrap")
-		if lines := log.take(); !strings.Contains(lines, "waits for its peers 127.0.0.1:98") {
+		if lines := log.Take(); !strings.Contains(lines, "waits for its peers 127.0.0.1:98") {
 			t.Errorf("LOG: %s", lines)
 		}
 		b := s.join("b", "abc", log)

@@ -24,7 +24,7 @@ func TestMissingKeyIsLogged(t *testing.T) {
 			cfg := Config{Name: "a", PeerHosts: strings.Fields(row.peers), ClusterKey: row.key, Logger: logger}
 			_, _, err := cfg.assemble(t.Context())
 			check(err)
-			got := lines.take()
+			got := lines.Take()
 			if strings.Count(got, "no cluster key") != row.want || strings.Count(got, "Config.ClusterKey") < row.want {
 				t.Errorf("%+v: the log has %q", row, got)
 			}

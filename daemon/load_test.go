@@ -4,7 +4,6 @@ package daemon
 
 import (
 	"errors"
-	"flag"
 	"io/fs"
 	"net/netip"
 	"os"
@@ -16,7 +15,6 @@ import (
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
-	"evensong/internal/server/setup"
 	"evensong/internal/testing/testtext"
 )
 
@@ -62,11 +60,8 @@ func TestLoadFaults(t *testing.T) {
 // corresponding flags, also after a reload.
 func TestLoadAsServe(t *testing.T) {
 	path, dir := write(t, twoDaemons+"Window = 50\nClientTimeout = 10000\n"), t.TempDir()
-	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
-	values := config.NewValues(func(v *config.FlagValue, name, usage string) { flags.Var(v, name, usage) })
-	if err := flags.Parse([]string{"--name=b", "--bind=127.0.0.2:4803", "--listen=127.0.0.2:4803", "--unix-socket=/x/y", "--max-clients=7", "--client-bytes=1MiB", "--state-dir=" + dir}); err != nil {
-		t.Fatal(err)
-	}
+	values := serveFlags("--name=b", "--bind=127.0.0.2:4803", "--listen=127.0.0.2:4803", "--unix-socket=/x/y",
+		"--max-clients=7", "--client-bytes=1MiB", "--state-dir="+dir)
 	serve, err := config.Read(path, values, func(string) (string, bool) { return "", false }, os.Hostname)
 	if err != nil {
 		t.Fatal(err)
@@ -89,15 +84,7 @@ func TestLoadAsServe(t *testing.T) {
 		if diff := cmp.Diff(serve.Local, c.Local, cmp.Comparer(func(a, b netip.AddrPort) bool { return a == b })); diff != "" {
 			t.Error(diff)
 		}
-		want, err := setup.NodeConfig(&serve, self, host.Boot{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		got, err := setup.NodeConfig(c, self, host.Boot{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if diff := cmp.Diff(want, got, nodeOptions); diff != "" {
+		if diff := nodeDiff(&serve, c, self, host.Boot{}); diff != "" {
 			t.Error(diff)
 		}
 	}

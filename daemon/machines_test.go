@@ -114,7 +114,7 @@ func (w *watched) wantProblem(kind, part string) {
 // wantLogged checks that one new line about the state machine has all parts. Without parts, there must be no line.
 func (w *watched) wantLogged(parts ...string) {
 	w.t.Helper()
-	lines := w.log.take()
+	lines := w.log.Take()
 	ok := strings.Count(lines, "space=shop machine=stock") == min(len(parts), 1)
 	for _, part := range parts {
 		ok = ok && strings.Contains(lines, part)
@@ -265,7 +265,7 @@ func TestProblemWithSeparateDaemon(t *testing.T) {
 		w.space = openAsSocket(w.t.Context(), w.Daemon)
 		defer w.space.Close()
 		_, _ = must(w.openStock(&bugs{panics: true})).Do(w.t.Context(), "x")
-		if !strings.Contains(log.take(), "(*stock).Apply") {
+		if !strings.Contains(log.Take(), "(*stock).Apply") {
 			w.t.Error("LOG: the default logger has no stack")
 		}
 	})

@@ -51,8 +51,8 @@ func lone(ctx context.Context, t *testing.T, cfg Config) *Daemon {
 func TestOpenWaitsForMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		members := newTrio(t)
-		a := members.start(ctx, "a")
+		members := newService(t, "")
+		a := members.startInMemory(ctx, "a")
 		short, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
 		_, err := a.Open(short, "")
@@ -63,8 +63,8 @@ func TestOpenWaitsForMembers(t *testing.T) {
 		defer others.Wait()
 		others.Go(func() {
 			time.Sleep(time.Minute)
-			members.start(ctx, "b")
-			members.start(ctx, "c")
+			members.startInMemory(ctx, "b")
+			members.startInMemory(ctx, "c")
 		})
 		s, err := a.Open(ctx, "")
 		if err != nil || !s.Status().Majority {
@@ -77,7 +77,7 @@ func TestStopEndsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		_, err := newTrio(t).start(ctx, "a").Open(context.Background(), "")
+		_, err := newService(t, "").startInMemory(ctx, "a").Open(context.Background(), "")
 		if !errors.Is(err, errStopped) || !errors.Is(err, context.DeadlineExceeded) {
 			t.Error(err)
 		}
@@ -95,8 +95,8 @@ func TestOpenNeedsVoters(t *testing.T) {
 func TestSpaceStaysWithDaemon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		members := newTrio(t)
-		a, _ := members.startAll(ctx)
+		members := newService(t, "")
+		a, _ := members.startTrio(ctx)
 		n := must(a.Open(ctx, "")).Counter("n")
 		members.pause("a", 10*time.Second)
 		time.Sleep(time.Second)
@@ -193,8 +193,8 @@ func TestLoopWaitsForNoProgram(t *testing.T) {
 func TestPipeSlowsSender(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := context.Background()
-		members := newTrio(t)
-		a, b := members.startAll(ctx)
+		members := newService(t, "")
+		a, b := members.startTrio(ctx)
 		time.Sleep(time.Second)
 		sender, receiver := must(a.Dial(ctx)), must(b.Dial(ctx, client.WithMembership(false)))
 		defer receiver.Close()

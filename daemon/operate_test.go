@@ -100,7 +100,7 @@ func TestVotersDiffer(t *testing.T) {
 		differs := func(name, want string) {
 			t.Helper()
 			synctest.Wait() // another goroutine writes the log
-			got, status := lines.take(), must(s.members[name].Status(t.Context()))
+			got, status := lines.Take(), must(s.members[name].Status(t.Context()))
 			wantsReport := want != ""
 			isLogRight := got == ""
 			if wantsReport {
@@ -124,7 +124,7 @@ func TestVotersDiffer(t *testing.T) {
 		s.check(s.start("d", "abcd").AddVoter(testwait.Context(t), "d"))
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if !strings.Contains(lines.take(), `voters="a b c d" listed="a b c" proc=b`) {
+		if !strings.Contains(lines.Take(), `voters="a b c d" listed="a b c" proc=b`) {
 			t.Error("REPORT: b does not warn of its old list")
 		}
 		differs("a", "")

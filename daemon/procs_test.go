@@ -15,11 +15,14 @@ import (
 )
 
 // GOMAXPROCS is raised while daemons run, as far as their configurations say, and has its former value afterwards.
+// The log says that a daemon has changed it.
 func TestMaxProcs(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
+	logs := map[int]*lockedLog{-1: {}, 0: {}, 5 * before: {}} // by MaxProcs
 	start := func(n int) *Daemon {
 		t.Helper()
-		return startWithDefaultTimers(t.Context(), t, Config{Name: "x", Bind: loopback, MaxProcs: n})
+		cfg := Config{Name: "x", Bind: loopback, MaxProcs: n, Logger: logs[n].logger()}
+		return startWithDefaultTimers(t.Context(), t, cfg)
 	}
 	want := func(when string, n int) {
 		t.Helper()
@@ -39,26 +42,17 @@ func TestMaxProcs(t *testing.T) {
 	b.Close()
 	want("afterwards", before)
 	left.Close()
+	for n, log := range logs {
+		if strings.Contains(log.String(), "GOMAXPROCS is raised") != (n >= 0) {
+			t.Errorf("with MaxProcs %d, the log is:\n%s", n, log)
+		}
+	}
 
 	d := start(0)
 	runtime.GOMAXPROCS(before + 1) // the program decides
 	d.Close()
 	want("after a change by the program", before+1)
 	runtime.GOMAXPROCS(before)
-}
-
-// The log says that the daemon has changed GOMAXPROCS.
-func TestMaxProcsIsLogged(t *testing.T) {
-	for procs, want := range map[int]bool{0: true, -1: false} {
-		var log lockedLog // Close does not wait long for the last lines
-		logger := slog.New(slog.NewTextHandler(&log, nil))
-		d := startWithDefaultTimers(t.Context(), t, Config{Name: "x", Bind: loopback, MaxProcs: procs, Logger: logger})
-		d.Close()
-		lines := log.take()
-		if strings.Contains(lines, "GOMAXPROCS is raised") != want {
-			t.Errorf("with MaxProcs %d, the log is:\n%s", procs, lines)
-		}
-	}
 }
 
 // Busy goroutines raise GOMAXPROCS. With an explicit MaxProcs it stays, and the log says what helps.
@@ -82,7 +76,7 @@ func TestBusyGoroutines(t *testing.T) {
 		lines := ""
 		for end := time.Now().Add(time.Minute); !strings.Contains(lines, want) && time.Now().Before(end); {
 			time.Sleep(50 * time.Millisecond)
-			lines += log.take()
+			lines += log.Take()
 		}
 		got := runtime.GOMAXPROCS(0)
 		stop.Store(true)

@@ -14,9 +14,15 @@ import (
 	"evensong/internal/testing/testrig"
 )
 
-// loseAfterFirst lets a host send one more packet to other hosts, and drops the following ones for some time.
-func loseAfterFirst(rig *testrig.Rig, at netip.AddrPort, d time.Duration) {
-	h, began, sent := rig.Host(at), time.Now(), 0
+var addrA, addrB = netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.2:4803")
+
+// startBehindLoss starts a, and then b. From then on, one host sends one more packet to the other, and loses the
+// following ones for some time. It returns b, and the time of its start.
+func startBehindLoss(t *testing.T, lostFrom netip.AddrPort, d time.Duration) (*Daemon, time.Time) {
+	rig := testrig.New(t)
+	cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
+	firstMembers(t, startOn(t.Context(), t, rig, cfg))
+	h, began, sent := rig.Host(lostFrom), time.Now(), 0
 	h.Locked(func() {
 		h.Drops = func(_, to *network.Machine) bool {
 			if to == h.Machine {
@@ -26,11 +32,12 @@ func loseAfterFirst(rig *testrig.Rig, at netip.AddrPort, d time.Duration) {
 			return sent > 1 && time.Since(began) < d
 		}
 	})
+	cfg.Name, cfg.Bind = "b", addrB
+	return startOn(t.Context(), t, rig, cfg), began
 }
 
 // START: a peer counts from the first datagram of the key's handshake. It counts while it is heard, up to the bound.
 func TestGroupsWaitForHeardPeer(t *testing.T) {
-	addrA, addrB := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.2:4803")
 	for _, row := range []struct {
 		name        string
 		lostFrom    netip.AddrPort // all its datagrams except the first are lost
@@ -44,13 +51,8 @@ func TestGroupsWaitForHeardPeer(t *testing.T) {
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				rig := testrig.New(t)
-				cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
-				firstMembers(t, startOn(t.Context(), t, rig, cfg))
-				began := time.Now()
-				loseAfterFirst(rig, row.lostFrom, row.lostFor)
-				cfg.Name, cfg.Bind = "b", addrB
-				first := firstMembers(t, startOn(t.Context(), t, rig, cfg))
+				b, began := startBehindLoss(t, row.lostFrom, row.lostFor)
+				first := firstMembers(t, b)
 				if took := time.Since(began); len(first) != row.members || took < row.least || took > row.most {
 					t.Errorf("the first view has %v after %v", first, took)
 				}
@@ -80,7 +82,7 @@ func TestRefusedStreamsEndTheWait(t *testing.T) {
 			var log lockedLog
 			all[1].Logger = log.logger()
 			firstMembers(t, startWithDefaultTimers(t.Context(), t, all[1]))
-			if strings.Contains(log.take(), "has not reached") {
+			if strings.Contains(log.Take(), "has not reached") {
 				t.Error("the daemon has waited until the bound")
 			}
 		})
@@ -90,13 +92,7 @@ func TestRefusedStreamsEndTheWait(t *testing.T) {
 // START: a daemon that stops during the wait gives no client a view of its lone ring.
 func TestStopDuringWaitServesNoJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		addrA, addrB := netip.MustParseAddrPort("127.0.0.1:4803"), netip.MustParseAddrPort("127.0.0.2:4803")
-		rig := testrig.New(t)
-		cfg := Config{Name: "a", Bind: addrA, Peers: []netip.AddrPort{addrA, addrB}, ClusterKey: streamKey}
-		firstMembers(t, startOn(t.Context(), t, rig, cfg))
-		loseAfterFirst(rig, addrB, time.Hour)
-		cfg.Name, cfg.Bind = "b", addrB
-		d := startOn(t.Context(), t, rig, cfg)
+		d, _ := startBehindLoss(t, addrB, time.Hour)
 		c, err := d.Dial(t.Context())
 		if err != nil {
 			t.Fatal(err)

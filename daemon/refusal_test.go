@@ -44,7 +44,7 @@ func TestDenyRuleClosesSpaces(t *testing.T) {
 func TestCopyResumesAfterReload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const both, onlyWriter = "allow read,change", "deny read user=reader\nallow read,change"
-		cfg := Config{Name: "a", Voters: []string{"a"}, Bind: trioAddr("a"), MaxProcs: -1, AccessRules: both}
+		cfg := Config{Name: "a", Voters: []string{"a"}, Bind: letterAddr('a'), MaxProcs: -1, AccessRules: both}
 		ctx := context.Background()
 		d := startOn(ctx, t, testrig.New(t), cfg, func(c *setup.Config) {
 			c.Reread = func(context.Context) (config.Config, error) { return *must(cfg.resolved()), nil }

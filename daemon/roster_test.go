@@ -49,15 +49,12 @@ func TestMembersFollowVoters(t *testing.T) {
 		captureLog(t)
 		s := &stores{service: newService(t, "")}
 		s.morePeers = "abcde"
-		join := func(name string) *Daemon {
-			return s.startWith(name, "", func(c *Config) { c.Voters, c.Join = nil, true })
-		}
-		a := join("a")
+		a := s.join("a", "", &lockedLog{})
 		check(a.ForceBootstrap(t.Context()))
 		db := s.follow("a", &markStore{})()
 		for i, name := range []string{"b", "c", "d", "e"} {
 			fill(t, db)
-			join(name)
+			s.join(name, "", &lockedLog{})
 			s.follow(name, &markStore{})()
 			s.wantRoster("a", "abcde"[:i+1], (i+1)/2+1) // a daemon without a vote only joins
 			check(a.AddVoter(t.Context(), name))

@@ -9,11 +9,11 @@ import (
 	"net/netip"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"evensong/internal/testing/testrig"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -125,10 +125,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 }
 
 // lockedLog collects the lines of a log, which another goroutine writes.
-type lockedLog struct {
-	sync.Mutex
-	lines strings.Builder
-}
+type lockedLog struct{ testtext.Buffer }
 
 // captureLog redirects slog.Default until the test ends.
 func captureLog(t *testing.T) *lockedLog {
@@ -138,28 +135,10 @@ func captureLog(t *testing.T) *lockedLog {
 	return l
 }
 
-func (l *lockedLog) Write(b []byte) (int, error) {
-	l.Lock()
-	defer l.Unlock()
-	return l.lines.Write(b)
-}
-
-// take returns the lines since the last call.
-func (l *lockedLog) take() string {
-	l.Lock()
-	defer l.Unlock()
-	defer l.lines.Reset()
-	return l.lines.String()
-}
-
 func (l *lockedLog) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
 // await waits until the log has a text.
 func (l *lockedLog) await(t *testing.T, part string) {
 	t.Helper()
-	testwait.Until(t, func() bool {
-		l.Lock()
-		defer l.Unlock()
-		return strings.Contains(l.lines.String(), part)
-	}, "the log has ", part)
+	testwait.Until(t, func() bool { return strings.Contains(l.String(), part) }, "the log has ", part)
 }

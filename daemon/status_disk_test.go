@@ -228,7 +228,7 @@ func TestBackupsWarnOfDiskMachine(t *testing.T) {
 		must(space.Counter("n").Add(ctx, 1))
 		wantWarning := func(err error) {
 			s.t.Helper()
-			lines := s.log.take()
+			lines := s.log.Take()
 			const want = `lacks the state of 1 disk machine (\"private\" in space \"main\")`
 			if err != nil || !strings.Contains(lines, want) {
 				s.t.Errorf("LOG: %v\n%s", err, lines)

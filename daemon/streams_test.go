@@ -13,6 +13,7 @@ import (
 	"net/netip"
 	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -42,14 +43,28 @@ func peerTLS(t testing.TB) *tls.Config {
 	return &tls.Config{Certificates: []tls.Certificate{pair.TLS}, RootCAs: authority.Pool, ServerName: "ring.example"}
 }
 
-// ownTLS is a program's Streams with its own TLS. Its values cannot be compared.
-type ownTLS struct {
+// ownStreams are a program's Streams. Their values cannot be compared.
+type ownStreams struct {
 	net.Listener
+	addr net.Addr
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-func (s ownTLS) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (s ownStreams) Addr() net.Addr { return s.addr }
+
+func (s ownStreams) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return s.dial(ctx, "tcp", address)
+}
+
+// tunnel returns Streams with an invented address. routes has the real addresses on loopback, by the invented ones.
+func tunnel(l net.Listener, own net.Addr, routes *sync.Map) Streams {
+	return ownStreams{l, own, func(ctx context.Context, network, address string) (net.Conn, error) {
+		to, isKnown := routes.Load(address)
+		if !isKnown {
+			return nil, errors.New("no route")
+		}
+		return new(net.Dialer).DialContext(ctx, network, to.(string))
+	}}
 }
 
 // useOwnTLS replaces Bind by Streams.
@@ -58,7 +73,7 @@ func useOwnTLS(t testing.TB, cfg *Config, secure *tls.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.Streams, cfg.Bind = ownTLS{l, (&tls.Dialer{Config: secure}).DialContext}, netip.AddrPort{}
+	cfg.Streams, cfg.Bind = ownStreams{l, l.Addr(), (&tls.Dialer{Config: secure}).DialContext}, netip.AddrPort{}
 }
 
 // members returns the settings of daemons on loopback, whose clients share their ports.
@@ -113,28 +128,16 @@ func TestClusterOnStreams(t *testing.T) {
 	}
 }
 
-// byName is a program's Streams that know only host names.
-type byName struct {
-	net.Listener
-	routes map[string]string
-}
-
-func (byName) Addr() net.Addr { return memberAddr("tunnel") }
-
-func (s byName) Dial(ctx context.Context, address string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", s.routes[address])
-}
-
 // The third member learns the name of the second from the first. Daemon.Streams uses the names, too.
 func TestDialerGetsHostNames(t *testing.T) {
 	testlong.Test(t, "a whole cluster")
-	routes := map[string]string{}
+	var routes sync.Map
 	var all []Config
 	for _, name := range []string{"a", "b", "c"} {
 		l := testport.Listen(t)
-		routes[name+".invalid:4803"] = l.Addr().String()
-		all = append(all, Config{Name: name, AdvertiseHost: name + ".invalid", Streams: byName{l, routes}, Join: true,
-			PeerHosts: []string{"a.invalid"}, ClusterKey: streamKey})
+		routes.Store(name+".invalid:4803", l.Addr().String())
+		all = append(all, Config{Name: name, AdvertiseHost: name + ".invalid", Join: true, ClusterKey: streamKey,
+			PeerHosts: []string{"a.invalid"}, Streams: tunnel(l, memberAddr("tunnel"), &routes)})
 	}
 	dns := useSlowDNS(t)
 	var ds []*Daemon

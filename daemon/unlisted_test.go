@@ -86,23 +86,6 @@ func wantNoMessage(t *testing.T, from, to *Daemon) {
 	}
 }
 
-// tunnel is a program's Streams with invented addresses. All its connections are on loopback.
-type tunnel struct {
-	net.Listener
-	own    netip.AddrPort
-	routes *sync.Map // the real addresses, by the invented ones
-}
-
-func (s tunnel) Addr() net.Addr { return net.TCPAddrFromAddrPort(s.own) }
-
-func (s tunnel) Dial(ctx context.Context, address string) (net.Conn, error) {
-	to, isKnown := s.routes.Load(address)
-	if !isKnown {
-		return nil, errors.New("no route")
-	}
-	return new(net.Dialer).DialContext(ctx, "tcp", to.(string))
-}
-
 // The address of a daemon on streams is the one that it announces, and not that of its connection.
 func TestOnlyListedMembersJoinOnStreams(t *testing.T) {
 	captureLog(t)
@@ -114,7 +97,7 @@ func TestOnlyListedMembersJoinOnStreams(t *testing.T) {
 		}
 		var cfg Config
 		remote(name, peers)(&cfg)
-		cfg = Config{Name: name, Peers: cfg.Peers, Streams: tunnel{l, cfg.Bind, &routes}}
+		cfg = Config{Name: name, Peers: cfg.Peers, Streams: tunnel(l, net.TCPAddrFromAddrPort(cfg.Bind), &routes)}
 		return startWithDefaultTimers(t.Context(), t, cfg)
 	}
 	start("b", "a", "bp") // a knows it by the address of its proxy, and reaches it at the first try

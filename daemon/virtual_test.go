@@ -5,8 +5,6 @@ package daemon
 import (
 	"context"
 	"net/netip"
-	"slices"
-	"testing"
 	"time"
 
 	"evensong/client"
@@ -31,36 +29,25 @@ func must[T any](v T, err error) T {
 // defaultLease is the lease of locks with default timers.
 const defaultLease = 3 * time.Second
 
-// trio has the members a, b and c, for a test in synctest.Test. They have no sockets, so they use the portable loop.
-type trio struct {
-	t   *testing.T
-	rig *testrig.Rig
-}
-
-func newTrio(t *testing.T) *trio { return &trio{t: t, rig: testrig.New(t)} }
-
 var trioNames = []string{"a", "b", "c"}
 
-func trioAddr(name string) netip.AddrPort {
-	return netip.AddrPortFrom(loopback.Addr(), uint16(1+slices.Index(trioNames, name)))
-}
-
-func (c *trio) start(ctx context.Context, name string) *Daemon {
-	return startOn(ctx, c.t, c.rig, Config{
-		Name: name, Cluster: c.t.Name(), Voters: trioNames, Bind: trioAddr(name), MaxProcs: -1,
-		Peers: []netip.AddrPort{trioAddr("a"), trioAddr("b"), trioAddr("c")},
+// startInMemory starts one of the voters a, b and c of a new cluster, without a state directory.
+func (s *service) startInMemory(ctx context.Context, name string) *Daemon {
+	return startOn(ctx, s.t, s.rig, Config{
+		Name: name, Cluster: s.t.Name(), Voters: trioNames, Bind: letterAddr(name[0]), MaxProcs: -1,
+		Peers: []netip.AddrPort{letterAddr('a'), letterAddr('b'), letterAddr('c')},
 	}, testrig.NewCluster)
 }
 
-// startAll starts a with the context, and the others with a context that never ends.
-func (c *trio) startAll(ctx context.Context) (a, b *Daemon) {
-	c.start(context.Background(), "c")
-	return c.start(ctx, "a"), c.start(context.Background(), "b")
+// startTrio starts a with the context, and b and c with a context that never ends.
+func (s *service) startTrio(ctx context.Context) (a, b *Daemon) {
+	s.startInMemory(context.Background(), "c")
+	return s.startInMemory(ctx, "a"), s.startInMemory(context.Background(), "b")
 }
 
 // pause cuts a member off for some time.
-func (c *trio) pause(name string, d time.Duration) {
-	h := c.rig.Host(trioAddr(name))
+func (s *service) pause(name string, d time.Duration) {
+	h := s.rig.Host(letterAddr(name[0]))
 	h.SetPart(1)
 	time.AfterFunc(d, func() { h.SetPart(0) })
 }
