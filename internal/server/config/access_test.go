@@ -147,14 +147,15 @@ func FuzzAccessFiles(f *testing.F) {
 	})
 }
 
-// inDir runs the test in an empty directory with another one in place of /etc, and returns both.
+// inDir runs the test in an empty directory with another one in place of /etc, and returns both. SearchPath has only
+// the file in the first one.
 func inDir(t *testing.T) (here, etc string) {
 	t.Helper()
 	here, etc = t.TempDir(), t.TempDir()
 	t.Chdir(here)
-	old := accessDir
-	accessDir = etc
-	t.Cleanup(func() { accessDir = old })
+	oldDir, oldPath := accessDir, SearchPath
+	accessDir, SearchPath = etc, []string{"spread.conf"}
+	t.Cleanup(func() { accessDir, SearchPath = oldDir, oldPath })
 	return here, etc
 }
 
@@ -187,11 +188,7 @@ func TestLoadAccess(t *testing.T) {
 	const head = "Spread_Segment 10.0.0.255 { a 10.0.0.1 }\n"
 	load := func(text string) (*Access, error) {
 		t.Helper()
-		c, err := Parse("f", []byte(head+text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return LoadAccess(&c)
+		return LoadAccess(new(mustParse(t, head+text)))
 	}
 	for _, row := range []struct{ text, want string }{
 		{"", "NULL"},
@@ -206,7 +203,8 @@ func TestLoadAccess(t *testing.T) {
 	}
 	_, err := load(`RequiredAuthMethods = IP AllowedAuthMethods = "PWORD NULL"`)
 	problems, _ := errors.AsType[Problems](err)
-	if len(problems) != 2 || !strings.Contains(problems[0].String(), "f:2: error: authentication method IP needs the file spread.access_ip") ||
+	const noFile = "test.conf:2: error: authentication method IP needs the file spread.access_ip"
+	if len(problems) != 2 || !strings.Contains(problems[0].String(), noFile) ||
 		!strings.Contains(problems[1].String(), "AccessPasswordFile") {
 		t.Errorf("without files: %v", err)
 	}
@@ -243,7 +241,8 @@ func TestLoadAccess(t *testing.T) {
 	if a, err := load("AllowedAuthMethods = IP"); err != nil || a.NetworksFile != "spread.access_ip" || a.Methods[0].Check(netip.MustParseAddr("127.0.0.1"), nil) {
 		t.Errorf("%+v, %v", a, err)
 	}
-	if _, err := load("AllowedAuthMethods = IP AccessIPFile = nowhere"); err == nil || !strings.Contains(err.Error(), "f:2: error: authentication method IP: open nowhere") {
+	_, err = load("AllowedAuthMethods = IP AccessIPFile = nowhere")
+	if err == nil || !strings.Contains(err.Error(), "test.conf:2: error: authentication method IP: open nowhere") {
 		t.Error(err)
 	}
 	write(t, filepath.Join(here, "bad"), "lokal\n")

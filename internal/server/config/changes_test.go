@@ -11,14 +11,6 @@ import (
 
 // TestChanges: each difference between two files has a sentence, which says whether it needs a restart.
 func TestChanges(t *testing.T) {
-	parse := func(text string) *Config {
-		t.Helper()
-		c, err := Parse("f", []byte(text))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return &c
-	}
 	const base = "Spread_Segment unicast { a 10.0.0.1\n b 10.0.0.2 }\n"
 	const three = "Spread_Segment unicast { a 10.0.0.1\n b 10.0.0.2\n c 10.0.0.3 }\n"
 	for _, x := range []struct {
@@ -26,22 +18,22 @@ func TestChanges(t *testing.T) {
 		want      []string // ! before what needs a restart
 	}{
 		{base, base + "# nothing", nil},
-		{base, base + "Window = 50", []string{"Window: 50 instead of default (f:3)"}},
+		{base, base + "Window = 50", []string{"Window: 50 instead of default (test.conf:3)"}},
 		{base + "Window = 50", base, []string{"Window: default instead of 50"}},
-		{base, base + "RuntimeDir = /run/x", []string{"!RuntimeDir: /run/x instead of default (f:3)"}},
+		{base, base + "RuntimeDir = /run/x", []string{"!RuntimeDir: /run/x instead of default (test.conf:3)"}},
 		{base, "Spread_Segment unicast { b 10.0.0.2\n a 10.0.0.1 }\n", []string{"!rank"}},
 		{base, "Spread_Segment unicast { a 10.0.0.1\n b 10.0.0.3 }\n", []string{"daemon b is at 10.0.0.3:4803 instead of 10.0.0.2:4803"}},
 		{base, "Spread_Segment unicast { a 10.0.0.9\n b 10.0.0.2 }\n", []string{"!daemon a is at 10.0.0.9:4803 instead of 10.0.0.1:4803"}},
 		{base, "Spread_Segment unicast { a 10.0.0.1\n c 10.0.0.2 }\n", []string{"daemon c is new, at 10.0.0.2:4803", "daemon b is removed"}},
-		{base, base + "PrimaryRule = majority", []string{"PrimaryRule: majority instead of default (f:3)"}},
-		{base, base + "DataVoters = { a }", []string{"!DataVoters: a instead of default (f:3)"}},
+		{base, base + "PrimaryRule = majority", []string{"PrimaryRule: majority instead of default (test.conf:3)"}},
+		{base, base + "DataVoters = { a }", []string{"!DataVoters: a instead of default (test.conf:3)"}},
 		{three + "PrimaryRule = majority", base + "PrimaryRule = majority", []string{"daemon c is removed"}},
 		{three + "PrimaryRule = majority", "Spread_Segment unicast { a 10.0.0.1 }\nPrimaryRule = majority",
 			[]string{"!PrimaryRule = majority: a running daemon refuses this list", "daemon b is removed", "daemon c is removed"}},
 		{base, "Spread_Segment 239.1.1.1:4803 { a 10.0.0.1\n b 10.0.0.2 }\n", []string{"!multicast"}},
 	} {
 		var got []string
-		for _, c := range Changes(parse(x.now), parse(x.next), "a") {
+		for _, c := range Changes(new(mustParse(t, x.now)), new(mustParse(t, x.next)), "a") {
 			s := c.Text
 			if c.Key == "rank" {
 				s = "rank"
@@ -59,11 +51,7 @@ func TestChanges(t *testing.T) {
 
 // TestRereader: the same file is read again, by its absolute path, and no other that has appeared since.
 func TestRereader(t *testing.T) {
-	dir := t.TempDir()
-	t.Chdir(dir)
-	old := SearchPath
-	SearchPath = []string{"spread.conf"}
-	t.Cleanup(func() { SearchPath = old })
+	dir, _ := inDir(t)
 	none := env(nil)
 	name := func() (string, error) { return "a", nil }
 	path := filepath.Join(dir, "spread.conf")

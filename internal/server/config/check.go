@@ -81,7 +81,8 @@ func (c *Config) windowProblems() (out keyedProblems) {
 		limit, name = ring.Global, "Window"
 	}
 	if limit > 0 && ring.AcceleratedWindow > limit {
-		out.add(Error, fmt.Sprintf("AcceleratedWindow (%d) is greater than %s (%d)", ring.AcceleratedWindow, name, limit),
+		out.add(Error,
+			fmt.Sprintf("AcceleratedWindow (%d) is greater than %s (%d)", ring.AcceleratedWindow, name, limit),
 			"choose 0 to "+fmt.Sprint(limit), "AcceleratedWindow", name)
 	}
 	if c.unaccelerated() && ring.Accelerated && c.origins["AcceleratedRing"].Kind > Derived {

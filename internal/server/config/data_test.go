@@ -52,23 +52,6 @@ func TestDataVoters(t *testing.T) {
 	}
 }
 
-func TestDataLimit(t *testing.T) {
-	for _, x := range []struct {
-		file, args string
-		want       int64
-	}{
-		{"", "", 0}, {"DataLimit = 3GiB", "", 3 << 30}, {"DataLimit = 3GiB", "--data-limit=2097152", 2 << 20}, {"DataLimit = 300KiB", "", -1}, {"DataLimit = much", "", -1}, {"", "--data-limit=65GiB", -1},
-	} {
-		c, err := Parse("f", []byte("Spread_Segment unicast { a 10.0.0.1 }\n"+x.file))
-		if err == nil {
-			c, err = Assemble(&c, flags(t, strings.Fields(x.args)...), env(nil), hostAlpha)
-		}
-		if (err != nil) != (x.want < 0) || err == nil && c.Data.Limit != x.want {
-			t.Errorf("%q %s: %d, %v", x.file, x.args, c.Data.Limit, err)
-		}
-	}
-}
-
 func TestDataOnDisk(t *testing.T) {
 	for _, x := range []struct {
 		args string

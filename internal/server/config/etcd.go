@@ -188,12 +188,14 @@ func (c *Config) etcdProblems() (out keyedProblems) {
 			out.add(Error, "TLSRequired is set, but EtcdListen has "+a.URL()+" without TLS",
 				hint, "EtcdListen", "TLSRequired")
 		case needsCertificates:
-			out.add(Warning, "TLSClientCA demands certificates, so the daemon refuses the clients of "+a.URL()+" in EtcdListen",
+			out.add(Warning,
+				"TLSClientCA demands certificates, so the daemon refuses the clients of "+a.URL()+" in EtcdListen",
 				hint, "EtcdListen", "TLSClientCA")
 		}
 	}
 	if c.origins["EtcdAdvertise"].Kind == FromFile && len(c.Daemons) > 1 {
-		out.add(Warning, "EtcdAdvertise gives all daemons of this file one URL, so clients of the member list find only that",
+		out.add(Warning,
+			"EtcdAdvertise gives all daemons of this file one URL, so clients of the member list find only that",
 			"unless a load balancer has this URL, remove the line, or give each daemon its own --etcd-advertise",
 			"EtcdAdvertise")
 	}

@@ -82,10 +82,7 @@ func TestFactsDiff(t *testing.T) {
 	}
 	// Peers without names are known by address only; nothing may be claimed to be missing for that.
 	peers := func(name string, args ...string) Facts {
-		c, err := Assemble(nil, flags(t, append(args, "--name="+name)...), env(nil), nil)
-		if err != nil {
-			t.Fatal(err)
-		}
+		c := mustAssemble(t, nil, append(args, "--name="+name)...)
 		return FactsOf(&c, time.Second)
 	}
 	if got := Diff(peers("a", "--peer=10.0.0.2"), peers("b", "--bind=10.0.0.2", "--peer=10.0.0.1"), ab); got != nil {

@@ -40,10 +40,7 @@ func TestJoin(t *testing.T) {
 
 func TestLongNamesOfFirstVoters(t *testing.T) {
 	const long = "production-evensong-1"
-	c, err := Assemble(nil, flags(t, "--join", "all.kv", "--first-voters", "a,b,"+long), env(nil), hostAlpha)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := mustAssemble(t, nil, "--join", "all.kv", "--first-voters", "a,b,"+long)
 	if got := c.LongNames()[ShortName(long)]; got != long {
 		t.Errorf("got %q, want %q", got, long)
 	}

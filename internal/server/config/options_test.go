@@ -267,29 +267,22 @@ func TestOptionMistakes(t *testing.T) {
 }
 
 func TestOptionValues(t *testing.T) {
-	c, err := Assemble(nil, flags(t, "--unix-socket=none", "--client-bytes=2 MiB", "--log-level=debug", "--listen=:0,[::1]:4803", "--cluster=tēst",
-		"--accelerated-ring=off", "--max-clients=7", "--name", "z", "--client-hard-bytes=3MiB", "--all-client-bytes=1GiB", "--slow-client=Block",
-		"--slow-client-stall=2s", "--slow-client-wait=1m", "--max-message=1MiB"), env(nil), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	c := mustAssemble(t, nil, "--unix-socket=none", "--client-bytes=2 MiB", "--log-level=debug",
+		"--listen=:0,[::1]:4803", "--cluster=tēst", "--accelerated-ring=off", "--max-clients=7", "--name", "z",
+		"--client-hard-bytes=3MiB", "--all-client-bytes=1GiB", "--slow-client=Block", "--slow-client-stall=2s",
+		"--slow-client-wait=1m", "--max-message=1MiB", "--data-limit=3GiB")
 	if c.Local.UnixSockets == nil || len(c.Local.UnixSockets) != 0 || c.Sessions.ByteBudget != 2<<20 || c.Log.Level() >= 0 ||
 		len(c.Local.Listen) != 2 || c.Cluster != "tēst" || c.Ring.Accelerated || c.Sessions.Limit != 7 || c.Local.Name != "z" {
 		t.Errorf("got %+v", c)
 	}
 	want := Sessions{ByteBudget: 2 << 20, HardBytes: 3 << 20, TotalBytes: 1 << 30, SlowPolicy: "block", Stall: 2 * time.Second, Wait: time.Minute, Limit: 7, MessageBytes: 1 << 20}
-	if c.Sessions != want {
-		t.Errorf("got %+v, want %+v", c.Sessions, want)
+	if c.Sessions != want || c.Data.Limit != 3<<30 {
+		t.Errorf("got %+v and the limit %d, want %+v", c.Sessions, c.Data.Limit, want)
 	}
 }
 
 func TestRead(t *testing.T) {
-	dir := t.TempDir()
-	t.Chdir(dir)
-	old := SearchPath
-	SearchPath = []string{"spread.conf"}
-	t.Cleanup(func() { SearchPath = old })
-
+	dir, _ := inDir(t)
 	c, err := Read("", flags(t), env(nil), hostAlpha)
 	if err != nil || c.Source != "" || len(c.Daemons) != 1 || c.Chosen != "no file is set with -c, and none of these exists: spread.conf" {
 		t.Errorf("no file: %+v, %v", c, err)

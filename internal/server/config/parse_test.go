@@ -196,6 +196,8 @@ func TestOneMistake(t *testing.T) {
 		{seg + "{ c 10.0.0.9 }", "3:1", "write braces only after"},
 		{seg + "Window = 1234567", "3:10", "out of range"},
 		{seg + "Window = 0", "3:10", "1 to 999999"},
+		{seg + "DataLimit = 300KiB", "3:13", "out of range"},
+		{seg + "DataLimit = much", "3:13", "not a number of bytes"},
 		{seg + "Window = 0x10", "3:10", "not a number"},
 		{seg + "Window = +7", "3:10", "not a number"},
 		{seg + `Window = ""`, "3:10", "not a number"},
@@ -320,6 +322,9 @@ func TestWarnings(t *testing.T) {
 		{"Spread_Segment 10.0.0.255 { evensong-7d9c5b8f6d-x2x4q 10.0.0.1 }", []string{`1:29: notice: daemon names have at most 19 characters, so longer names are shortened: "evensong-7d9c5b8f6d-x2x4q" becomes evenso~fqpbyo~x2x4q`}},
 		{"Spread_Segment 10.0.0.255 { a 10.0.0.1 { D 10.0.0.9 } }", []string{"do not include this address", "only through its Unix sockets"}},
 		{"Spread_Segment 10.0.0.63 { a 10.0.0.1\nb 10.0.0.2 }", []string{"does not look like a broadcast address"}},
+		{"Spread_Segment 127.0.0.255 { a 127.0.0.1\nb 127.0.0.2 }", []string{"is not a broadcast address on loopback"}},
+		{"Spread_Segment 127.255.255.255 { a 127.0.0.1\nb 127.0.0.2 }", nil},
+		{"Spread_Segment unicast { a 127.0.0.1\nb 127.0.0.2 }", nil},
 	} {
 		c, err := Parse("f", []byte(row.file))
 		if err != nil || len(c.Warnings) != len(row.want) {
@@ -438,11 +443,8 @@ func TestWithDefaults(t *testing.T) {
 }
 
 func TestLoad(t *testing.T) {
-	dir := t.TempDir()
-	t.Chdir(dir)
-	old := SearchPath
-	SearchPath = []string{"spread.conf", filepath.Join(dir, "etc", "spread.conf")}
-	t.Cleanup(func() { SearchPath = old })
+	dir, _ := inDir(t)
+	SearchPath = append(SearchPath, filepath.Join(dir, "etc", "spread.conf"))
 	if _, err := Load(""); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("nothing there: %v", err)
 	}
@@ -463,16 +465,5 @@ func TestLoad(t *testing.T) {
 	_, err = Load("")
 	if problems, ok := errors.AsType[Problems](err); !ok || problems.ExitCode() != 3 || problems[0].File != "spread.conf" {
 		t.Errorf("bad file: %v", err)
-	}
-}
-
-// TestLoopbackBroadcast: the parser reports an address of the loopback network that is not its broadcast address,
-// before the daemons do.
-func TestLoopbackBroadcast(t *testing.T) {
-	for addr, want := range map[string]bool{"127.0.0.255": true, "127.255.255.255": false, "unicast": false} {
-		c := mustParse(t, "Spread_Segment "+addr+" {\n a 127.0.0.1\n b 127.0.0.2\n}\n")
-		if got := strings.Contains(fmt.Sprint(c.Warnings), "is not a broadcast address on loopback"); got != want {
-			t.Errorf("%s: %v", addr, c.Warnings)
-		}
 	}
 }

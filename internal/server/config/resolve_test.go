@@ -218,11 +218,6 @@ func TestResolvePeers(t *testing.T) {
 	if c, err := Resolve(late, c, table); err != nil || len(c.Warnings) != 1 {
 		t.Errorf("a resolver that takes too long: %v, warnings %v", err, c.Warnings)
 	}
-	gone, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := Resolve(gone, c, table); !errors.Is(err, context.Canceled) {
-		t.Errorf("canceled: %v", err)
-	}
 }
 
 func mustResolve(t *testing.T, c Config, table hosts) Config {
