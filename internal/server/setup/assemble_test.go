@@ -17,7 +17,6 @@ import (
 
 // What package config takes and the protocols refuse is still the configuration's fault: exit status 3, and not 1.
 func TestAssembleRefuses(t *testing.T) {
-	addr := netip.MustParseAddrPort("127.0.0.1:4803")
 	for _, r := range []struct {
 		name   string
 		timers config.Timers
@@ -32,10 +31,8 @@ func TestAssembleRefuses(t *testing.T) {
 		{name: "short hurry", timers: config.Timers{Hurry: time.Millisecond}, ok: true},
 		{name: "windows without limit", ring: config.Ring{Global: 999999, Personal: 500000, AcceleratedWindow: 400000}, ok: true},
 	} {
-		c := config.Config{
-			Daemons: []config.Daemon{{Name: "a", Addr: addr}}, Timers: r.timers, Ring: r.ring,
-			Segments: []config.Segment{{Addr: addr, Kind: config.Unicast, Daemons: []int{0}}},
-		}
+		c := config.Config{Timers: r.timers, Ring: r.ring}
+		c.SetDaemons([]config.Daemon{{Name: "a", Addr: netip.MustParseAddrPort("127.0.0.1:4803")}})
 		_, build, err := setup.Assemble(&c, 0, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatalf("%s: %v", r.name, err)

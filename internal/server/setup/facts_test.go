@@ -18,9 +18,7 @@ func TestComparedTimers(t *testing.T) {
 	wan := config.Config{Timers: config.Timers{Profile: config.ProfileWAN}}
 	second := config.Config{Timers: config.Timers{TokenTimeout: time.Second}}
 	assemble := func(c config.Config) ([]byte, func([]byte, []string) []string) {
-		at := netip.MustParseAddrPort("127.0.0.1:4803")
-		c.Daemons = []config.Daemon{{Name: "a", Addr: at}}
-		c.Segments = []config.Segment{{Addr: at, Kind: config.Unicast, Daemons: []int{0}}}
+		c.SetDaemons([]config.Daemon{{Name: "a", Addr: netip.MustParseAddrPort("127.0.0.1:4803")}})
 		n, compare, err := nodeConfig(&c, 0, &config.Access{})
 		if err != nil {
 			t.Fatal(err)

@@ -5,41 +5,12 @@ package setup
 import (
 	"bytes"
 	"log/slog"
-	"net/netip"
 	"strings"
 	"testing"
 
 	"evensong/internal/server/config"
 	"evensong/internal/server/logging"
 )
-
-// TestLinesNameTheDaemon: several daemons in one process share a log, and each line names its daemon.
-func TestLinesNameTheDaemon(t *testing.T) {
-	var c config.Config
-	c.SetDaemons([]config.Daemon{{Name: "a", Addr: netip.MustParseAddrPort("127.0.0.1:0")}})
-	c.Local.Listen = []string{"127.0.0.1:0"}
-	var out bytes.Buffer
-	cfg, build, err := Assemble(&c, 0, slog.New(slog.NewTextHandler(&out, nil)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	cfg.Unix, cfg.UnixUsual = nil, nil
-	h, err := Start(cfg, build)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := h.Close(); err != nil {
-		t.Fatal(err)
-	}
-	if out.Len() == 0 {
-		t.Error("no lines")
-	}
-	for line := range strings.Lines(out.String()) {
-		if strings.Count(line, " proc=a") != 1 {
-			t.Errorf("%s", line)
-		}
-	}
-}
 
 // TestNamed: a line has the name once, also if it says so itself, or the logger was named before.
 func TestNamed(t *testing.T) {

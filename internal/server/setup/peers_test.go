@@ -29,7 +29,7 @@ type table struct {
 	asked int
 }
 
-func (r *table) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+func (r *table) LookupNetIP(_ context.Context, network, host string) ([]netip.Addr, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.asked++
@@ -37,7 +37,7 @@ func (r *table) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, er
 	if !ok {
 		return nil, errors.New("no such host")
 	}
-	return addrsOf(list), nil
+	return slices.DeleteFunc(addrsOf(list), func(a netip.Addr) bool { return network == "ip6" && a.Is4() }), nil
 }
 
 // set changes the addresses of a host, and returns the number of look-ups since the last call.
@@ -134,20 +134,11 @@ func TestNamesThatAreNotFound(t *testing.T) {
 	step(time.Second, "10.0.0.9:1 10.0.0.3:2 10.0.0.4:2", `peer=a.example address=[10.0.0.9:1]`)
 }
 
-// resolverFunc implements a resolver by a function.
-type resolverFunc func(network, host string) []netip.Addr
-
-func (f resolverFunc) LookupNetIP(_ context.Context, network, host string) ([]netip.Addr, error) {
-	return f(network, host), nil
-}
-
 // TestFindOneKind: with ActiveIPVersion, later look-ups of a name return only addresses of that kind.
 func TestFindOneKind(t *testing.T) {
 	c := config.Config{Ranked: true, IPVersion: 6, Daemons: []config.Daemon{{Name: "a"}, {Name: "b", Host: "b.example", Addr: netip.AddrPortFrom(netip.Addr{}, 4803)}}}
 	p := peersOf(&c, 0)
-	p.Resolver = resolverFunc(func(network, _ string) []netip.Addr {
-		return map[string][]netip.Addr{"ip": addrsOf("10.0.0.2 fd00::2"), "ip6": addrsOf("fd00::2")}[network]
-	})
+	p.Resolver = &table{hosts: map[string]string{"b.example": "10.0.0.2 fd00::2"}}
 	p.Here = func() ([]netip.Addr, error) { return nil, nil }
 	f := newFinder(&p, []netip.AddrPort{netip.MustParseAddrPort("[::]:4803")}, slog.New(slog.DiscardHandler))
 	f.find(t.Context(), time.Now())
@@ -210,11 +201,7 @@ func members(t *testing.T, d *Daemon) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var names []string
-	for _, p := range list {
-		names = append(names, p.Name)
-	}
-	return strings.Join(names, " ")
+	return strings.Join(host.Names(list), " ")
 }
 
 // start starts a daemon whose machine has no peers.
@@ -253,11 +240,7 @@ func TestAssemblePeersByName(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	access, err := config.LoadAccess(&c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	n, _, err := nodeConfig(&c, 0, access)
+	n, err := NodeConfig(&c, 0, host.Boot{})
 	if err != nil {
 		t.Fatal(err)
 	}

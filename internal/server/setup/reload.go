@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -77,7 +78,7 @@ func (d *Daemon) Reload(ctx context.Context) (ReloadReport, error) {
 	d.waiting = r.Restart
 	note := func(text string, reasons []string) {
 		for _, s := range reasons {
-			log.Warn(text, "reason", s)
+			log.Warn(text, slog.String("reason", s))
 		}
 		r.Changed = append(r.Changed, reasons...)
 	}

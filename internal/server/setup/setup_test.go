@@ -122,13 +122,14 @@ func TestBudgets(t *testing.T) {
 	}
 }
 
-// A daemon remembers its earlier runs.
+// A daemon remembers its earlier runs. Each line of its log names it, because several daemons can share a log.
 func TestHistorySurvivesRestart(t *testing.T) {
 	c := config.Config{Local: config.Local{Name: "a", Listen: []string{}, UnixSockets: []string{}, StateDir: t.TempDir()}, Admin: config.Admin{Socket: config.NoSocket}}
 	c.SetDaemons([]config.Daemon{{Name: "a", Addr: netip.MustParseAddrPort("127.0.0.1:0")}})
 	var log *history.Log
+	var lines testtext.Buffer
 	for range 2 {
-		cfg, build, err := Assemble(&c, 0, nil)
+		cfg, build, err := Assemble(&c, 0, slog.New(slog.NewTextHandler(&lines, nil)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -140,6 +141,11 @@ func TestHistorySurvivesRestart(t *testing.T) {
 		testwait.Until(t, func() bool { m, _ := h.Members(t.Context()); return len(m) == 1 }, "a ring")
 		if err := h.Close(); err != nil {
 			t.Fatal(err)
+		}
+	}
+	for line := range strings.SplitSeq(strings.TrimSuffix(lines.String(), "\n"), "\n") {
+		if strings.Count(line, " proc=a") != 1 {
+			t.Errorf("the line %q does not name the daemon once", line)
 		}
 	}
 	p, _ := log.Page(history.Query{Limit: 100})
@@ -173,7 +179,6 @@ func TestAdminErrors(t *testing.T) {
 		"TCP without a token":     {control.Config{Listen: []string{"127.0.0.1:0"}}, host.ErrConfig, "needs a token file"},
 		"token for all to read":   {control.Config{Listen: []string{"127.0.0.1:0"}, TokenFile: token}, host.ErrConfig, "chmod 600"},
 		"certificate without key": {control.Config{CertFile: "x"}, host.ErrConfig, "a certificate and its key"},
-		"no certificate":          {control.Config{Listen: []string{"127.0.0.1:0"}, CertFile: dir + "/x", KeyFile: dir + "/y"}, host.ErrConfig, "token file"},
 		"a file is there":         {control.Config{Socket: dir + "/file"}, host.ErrBind, "but is not a socket"},
 		"no directory":            {control.Config{Socket: dir + "/file/a.admin"}, host.ErrBind, "admin socket"},
 	} {

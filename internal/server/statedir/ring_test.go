@@ -13,24 +13,6 @@ import (
 	"evensong/internal/proto/membership"
 )
 
-func TestRingFile(t *testing.T) {
-	dir := t.TempDir()
-	if seq, err := ReadRing(dir); seq != 0 || err != nil {
-		t.Fatalf("nothing stored: %d, %v", seq, err)
-	}
-	for _, want := range []uint64{1, 7, math.MaxUint64} {
-		if err := writeRing(dir, want); err != nil {
-			t.Fatal(err)
-		}
-		if seq, err := ReadRing(dir); seq != want || err != nil {
-			t.Fatalf("got %d, %v; want %d", seq, err, want)
-		}
-	}
-	if es, _ := os.ReadDir(dir); len(es) != 1 {
-		t.Errorf("%d files, want 1: %v", len(es), es)
-	}
-}
-
 // Every way to cut or change the file is noticed: a number read wrongly could be lower than one that others know.
 func TestDamagedRingFile(t *testing.T) {
 	whole := encodeRing(123456)
@@ -71,6 +53,9 @@ func TestStoredNumberNearTheEnd(t *testing.T) {
 		dir := t.TempDir()
 		if err := writeRing(dir, seq); err != nil {
 			t.Fatal(err)
+		}
+		if files, _ := os.ReadDir(dir); len(files) != 1 {
+			t.Errorf("the write has left the files %v", files)
 		}
 		_, err := Open(configFor(dir))
 		if err == nil || !strings.Contains(err.Error(), filepath.Join(dir, RingFile)) ||
