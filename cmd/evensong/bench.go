@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -133,9 +134,6 @@ func (b *benchRun) check(cmd *cobra.Command) error {
 	}
 	if cmd.Flags().Changed("rate") && !cmd.Flags().Changed("p99") {
 		c.P99 = 0
-	}
-	if c.Warm == 0 {
-		c.Warm = -1 // zero means the default there
 	}
 	if err := c.Validate(); err != nil {
 		return usage(err)
@@ -335,8 +333,8 @@ members have finished.
 		default:
 			return usage(fmt.Errorf("--role %q: use all, load or measure", role))
 		}
-		if noPause {
-			c.Pause = -1
+		if !noPause {
+			c.Pause = timing.DefaultPause
 		}
 		if err := c.Validate(); err != nil {
 			return usage(err)
@@ -476,17 +474,12 @@ Exit status: 0 all packets arrived, 1 packets lost or damaged, or none arrived, 
 	useCustomBounds(cmd, "port")
 	completeNoFiles(cmd, "address", "interface", "port", "idle", "timeout")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if at == "" {
-			at = "0.0.0.0"
-		}
-		address, err := udpAddress("--address", at, port, 0)
+		address, err := udpAddress("--address", cmp.Or(at, "0.0.0.0"), port, 0)
 		if err != nil {
 			return err
 		}
 		r.At = address
-		if address.Addr().IsMulticast() {
-			r.Group = address.Addr()
-		} else if r.Interface != "" {
+		if r.Interface != "" && !address.Addr().IsMulticast() {
 			return usage(errors.New("--interface needs a multicast group as --address"))
 		}
 		return runLinkRecv(cmd, &r, timeout, display, output)

@@ -96,9 +96,6 @@ func (r *floodRun) run(cmd *cobra.Command) (err error) {
 	case r.sendOnly:
 		c.Direction = flood.SendOnly
 	}
-	if c.Bytes == 0 {
-		c.Bytes = -1 // zero means the default there
-	}
 	r.session.read(cmd)
 	if err := c.Validate(); err != nil {
 		return usage(err)
@@ -151,9 +148,9 @@ func (l *longFlood) run(cmd *cobra.Command, fc flood.Config, output string) erro
 		return usage(err)
 	}
 	c := bench.Config{
-		Session: fc.Session, Servers: fc.Servers, Services: []client.Service{fc.Service}, Bytes: []int{max(fc.Bytes, 0)}, Rates: []bench.Rate{rate},
+		Session: fc.Session, Servers: fc.Servers, Services: []client.Service{fc.Service}, Bytes: []int{fc.Bytes},
 		Senders: cmp.Or(fc.Sessions, len(fc.Servers), 1), Groups: l.groups, Window: fc.Window, Time: l.length,
-		Reach: l.reach.reach,
+		Rates: []bench.Rate{rate}, Warm: bench.DefaultWarm, Reach: l.reach.reach,
 	}
 	if err := c.Validate(); err != nil {
 		return usage(err)
@@ -172,11 +169,7 @@ func (l *longFlood) run(cmd *cobra.Command, fc flood.Config, output string) erro
 	}
 	return reportBench(cmd, l.html, output, func() (*bench.Report, error) {
 		defer clearLine()
-		r, err := bench.Run(context.WithoutCancel(ctx), c)
-		if err != nil {
-			return nil, err
-		}
-		return r, nil
+		return bench.Run(context.WithoutCancel(ctx), c)
 	})
 }
 

@@ -40,8 +40,8 @@ const (
 	DefaultWindow = 200
 	DefaultWarm   = 300 * time.Millisecond
 	DefaultTime   = 2 * time.Second
-	// DefaultPatience is the time without an expected message after which a benchmark fails.
-	DefaultPatience = 20 * time.Second
+	// patience is the time without an expected message after which a benchmark fails.
+	patience = 20 * time.Second
 )
 
 // Limits of Config.
@@ -109,14 +109,11 @@ type Config struct {
 	Groups int
 	// Window is the maximum number of messages in flight for each sender, at the rate "max".
 	Window int
-	// Each load lasts for Warm before its measurement, which takes Time. A negative Warm means zero.
+	// Each load lasts for Warm before its measurement, which takes Time.
 	Warm, Time time.Duration
-	// Patience replaces DefaultPatience, unless it is zero.
-	Patience time.Duration
 
-	// Reach finds the daemons, which have figures of their own. NoDaemons omits these figures.
-	Reach     monitor.Reach
-	NoDaemons bool
+	// Reach finds the daemons, which have figures of their own.
+	Reach monitor.Reach
 
 	// Stop, if not nil, ends the current load when it is closed, and omits the remaining loads.
 	Stop <-chan struct{}
@@ -150,14 +147,7 @@ func (c *Config) fill() {
 	}
 	c.Groups = cmp.Or(c.Groups, 1)
 	c.Window = cmp.Or(c.Window, DefaultWindow)
-	switch {
-	case c.Warm == 0:
-		c.Warm = DefaultWarm
-	case c.Warm < 0:
-		c.Warm = 0
-	}
 	c.Time = cmp.Or(c.Time, DefaultTime)
-	c.Patience = cmp.Or(c.Patience, DefaultPatience)
 }
 
 // Validate checks the settings. Its errors name the flags of the command.
@@ -193,7 +183,7 @@ type bench struct {
 }
 
 // Run measures all loads. It fails if a session is lost, a message is missing or out of order, the group changes, no
-// expected message arrives for the time Patience, or ctx ends. After an error, the report has the complete loads, and
+// expected message arrives for the time patience, or ctx ends. After an error, the report has the complete loads, and
 // is nil without any.
 func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := c.Validate(); err != nil {
@@ -216,9 +206,7 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 	if err := b.join(ctx); err != nil {
 		return nil, err
 	}
-	if !c.NoDaemons {
-		b.findDaemons(ctx)
-	}
+	b.findDaemons(ctx)
 	var wg sync.WaitGroup
 	for _, s := range b.sessions {
 		wg.Go(func() {
@@ -248,16 +236,8 @@ func Run(ctx context.Context, c Config) (*Report, error) {
 // rates measures one service and size at all rates, first at max, because others can be a share of it.
 func (b *bench) rates(ctx context.Context, cancel context.CancelCauseFunc, r *Report, service client.Service, bytes int) error {
 	most := 0.0
-	rates := slices.Clone(b.Rates)
-	slices.SortStableFunc(rates, func(x, y Rate) int {
-		switch {
-		case x.max() && !y.max():
-			return -1
-		case y.max() && !x.max():
-			return 1
-		}
-		return 0
-	})
+	rates := slices.DeleteFunc(slices.Clone(b.Rates), func(r Rate) bool { return !r.max() })
+	rates = append(rates, slices.DeleteFunc(slices.Clone(b.Rates), Rate.max)...)
 	for _, rate := range rates {
 		if b.stopped() {
 			return nil
@@ -322,7 +302,8 @@ func (b *bench) dial(ctx context.Context, n int) ([]load.Session, error) {
 
 // join waits until each session sees all others in every group.
 func (b *bench) join(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, b.Patience, fmt.Errorf("not all %d sessions were in the groups after %v; check that the daemons are connected", len(b.sessions), b.Patience))
+	const late = "not all %d sessions were in the groups after %v; check that the daemons are connected"
+	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf(late, len(b.sessions), patience))
 	defer cancel()
 	for _, s := range b.sessions {
 		for _, g := range b.groups {
@@ -436,8 +417,8 @@ func (w *watcher) look() error {
 	now, received := w.b.now(), w.p.received()
 	if received != w.last || w.moved == 0 {
 		w.last, w.moved = received, now
-	} else if now-w.moved > w.b.Patience && (w.p.perSecond == 0 || time.Duration(float64(time.Second)/w.p.perSecond) < w.b.Patience/2) {
-		err := fmt.Errorf("timed out after receiving %d messages: nothing arrived for %v", received, w.b.Patience)
+	} else if now-w.moved > patience && (w.p.perSecond == 0 || 1/w.p.perSecond < patience.Seconds()/2) {
+		err := fmt.Errorf("timed out after receiving %d messages: nothing arrived for %v", received, patience)
 		w.cancel(err)
 		return err
 	}
@@ -481,9 +462,7 @@ func (b *bench) report() *Report {
 		Servers: slices.Clone(b.Servers), Daemons: []string{},
 	}
 	for i, s := range r.Servers {
-		if s == "" {
-			r.Servers[i] = client.DefaultAddress
-		}
+		r.Servers[i] = cmp.Or(s, client.DefaultAddress)
 	}
 	if b.daemons != nil {
 		r.Daemons, r.Version = b.daemons.names, b.daemons.version

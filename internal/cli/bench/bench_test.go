@@ -5,7 +5,6 @@ package bench
 import (
 	"bytes"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"encoding/xml"
 	"errors"
@@ -54,19 +53,28 @@ func serve(t *testing.T) string { return testdaemon.Listening(t, daemon.Config{}
 
 func limited(t *testing.T) context.Context { return testwait.Context(t) }
 
+// alone returns the settings for loads at a new daemon without an admin socket.
+func alone(t *testing.T, length time.Duration, rates ...Rate) Config {
+	reach := monitor.Reach{Dir: t.TempDir()}
+	return Config{Session: cli.Options{Address: serve(t)}, Rates: rates, Time: length, Reach: reach}
+}
+
 // TestLoads: every service with every size at every rate, several senders, receivers and groups.
 func TestLoads(t *testing.T) {
 	c := Config{
 		Session: cli.Options{Address: serve(t), Name: "b"}, Services: []client.Service{client.Unreliable, client.FIFO, client.Agreed, client.Safe},
 		Bytes: []int{MinBytes, 3000}, Rates: []Rate{{PerSecond: 2000}, {Percent: 50}, {}}, Senders: 2, Receivers: 1, Groups: 3, Window: 20,
-		Warm: -1, Time: 20 * time.Millisecond, NoDaemons: true,
+		Time: 20 * time.Millisecond, Reach: monitor.Reach{Dir: t.TempDir()},
 	}
 	r, err := Run(limited(t), c)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(r.Runs) != 4*2*3 || r.Receivers != 3 || r.Senders != 2 || r.Groups != 3 || len(r.Warnings) != 0 {
+	if len(r.Runs) != 4*2*3 || r.Receivers != 3 || r.Senders != 2 || r.Groups != 3 {
 		t.Fatalf("%+v", r)
+	}
+	if len(r.Warnings) != 1 || r.Runs[0].Daemons != nil {
+		t.Errorf("without an admin socket, want a warning and no figures of daemons: %+v", r)
 	}
 	for i, l := range r.Runs {
 		if want := []string{"max", "2000", "50%"}[i%3]; l.Rate != want {
@@ -153,18 +161,19 @@ func checkPlots(t *testing.T, page string) {
 	}
 }
 
+// daemonCommand returns this program as a daemon of a temporary ring.
+func daemonCommand(mode string) *exec.Cmd {
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), ringDaemon+"="+mode)
+	return cmd
+}
+
 // TestMuteRing: the benchmark does not wait for a silent daemon after its user has given up.
 func TestMuteRing(t *testing.T) {
-	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithCancel(limited(t))
-	_, err = StartRing(ctx, 2, "", func() *exec.Cmd {
-		cmd := exec.Command(program)
-		cmd.Env = append(os.Environ(), ringDaemon+"=mute")
+	_, err := StartRing(ctx, 2, "", func() *exec.Cmd {
 		cancel()
-		return cmd
+		return daemonCommand("mute")
 	})
 	if !errors.Is(err, context.Canceled) {
 		t.Errorf("error %v", err)
@@ -174,15 +183,7 @@ func TestMuteRing(t *testing.T) {
 // TestRing: daemons of a temporary ring have their own figures.
 func TestRing(t *testing.T) {
 	testlong.Test(t, "all processors")
-	program, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	ring, err := StartRing(limited(t), 2, "", func() *exec.Cmd {
-		cmd := exec.Command(program)
-		cmd.Env = append(os.Environ(), ringDaemon+"=1")
-		return cmd
-	})
+	ring, err := StartRing(limited(t), 2, "", func() *exec.Cmd { return daemonCommand("1") })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -198,7 +199,8 @@ func TestRing(t *testing.T) {
 			stop = nil
 		}
 	}
-	r, err := Run(limited(t), Config{Servers: ring.Servers, Rates: []Rate{{}}, Warm: -1, Time: time.Hour, Reach: monitor.Reach{Admin: ring.Admin}, Stop: stop, Progress: enough})
+	r, err := Run(limited(t), Config{Servers: ring.Servers, Rates: []Rate{{}}, Time: time.Hour,
+		Reach: monitor.Reach{Admin: ring.Admin}, Stop: stop, Progress: enough})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,22 +218,12 @@ func TestRing(t *testing.T) {
 	}
 }
 
-// TestNoAdmin: if no daemon answers, there is a warning, and the other figures.
-func TestNoAdmin(t *testing.T) {
-	r, err := Run(limited(t), Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{{}}, Warm: -1, Time: 10 * time.Millisecond, Reach: monitor.Reach{Dir: t.TempDir()}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(r.Warnings) != 1 || r.Runs[0].Daemons != nil || r.Runs[0].Latency == nil {
-		t.Errorf("%+v", r)
-	}
-}
-
 // TestStop: a load of an hour ends on request, with figures.
 func TestStop(t *testing.T) {
 	for _, rate := range []Rate{{}, {PerSecond: 1000}} {
 		stop := make(chan struct{})
-		c := Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{rate}, Warm: -1, Time: time.Hour, NoDaemons: true, Stop: stop}
+		c := alone(t, time.Hour, rate)
+		c.Stop = stop
 		c.Progress = func(p Progress) {
 			if stop != nil && p.Received > 0 {
 				close(stop)
@@ -253,10 +245,9 @@ func TestMeasuredBefore(t *testing.T) {
 	t.Parallel() // it waits
 	for _, first := range []bool{true, false} {
 		ctx, cancel := context.WithCancel(limited(t))
-		c := Config{Session: cli.Options{Address: serve(t)}, Bytes: []int{100, 200}, Rates: []Rate{{PerSecond: 100}}}
-		c.Warm = -1
-		c.NoDaemons = true
-		c.Time = 1500*time.Millisecond + testwait.Slack // a report of progress must come before the end
+		// A report of progress must come before the end.
+		c := alone(t, 1500*time.Millisecond+testwait.Slack, Rate{PerSecond: 100})
+		c.Bytes = []int{100, 200}
 		c.Progress = func(p Progress) {
 			if first || strings.Contains(p.Load, "200") {
 				cancel()
@@ -269,7 +260,8 @@ func TestMeasuredBefore(t *testing.T) {
 		case first && r != nil:
 			t.Errorf("a report without anything: %+v", r)
 		case first:
-		case r == nil || len(r.Runs) != 1 || r.Runs[0].Bytes != 100 || len(r.Warnings) != 1 || !strings.Contains(r.Warnings[0], "the measurement is incomplete"):
+		case r == nil || len(r.Runs) != 1 || r.Runs[0].Bytes != 100 ||
+			len(r.Warnings) != 2 || !strings.Contains(r.Warnings[1], "the measurement is incomplete"):
 			t.Errorf("%+v", r)
 		}
 	}
@@ -277,7 +269,7 @@ func TestMeasuredBefore(t *testing.T) {
 
 // TestBehind: the report says that a schedule was impossible, and unsent messages count as waiting.
 func TestBehind(t *testing.T) {
-	r, err := Run(limited(t), Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{{PerSecond: 1e8}}, Warm: -1, Time: 10 * time.Millisecond, NoDaemons: true})
+	r, err := Run(limited(t), alone(t, 10*time.Millisecond, Rate{PerSecond: 1e8}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -291,7 +283,7 @@ func TestBehind(t *testing.T) {
 // rate keeps, the report says so.
 func TestFindRate(t *testing.T) {
 	t.Parallel() // it waits
-	c := Config{Session: cli.Options{Address: serve(t)}, Rates: []Rate{{PerSecond: 1000}}, Warm: -1, NoDaemons: true}
+	c := alone(t, 0, Rate{PerSecond: 1000})
 	for _, x := range []struct {
 		p99   time.Duration
 		found bool
@@ -358,9 +350,7 @@ func TestJudge(t *testing.T) {
 	defer load.Close(sessions)
 	message := func(kind int16, sender uint32, number uint64) *client.Message {
 		data := make([]byte, load.HeaderBytes)
-		binary.LittleEndian.PutUint32(data, sender)
-		binary.LittleEndian.PutUint32(data[4:], 1)
-		binary.LittleEndian.PutUint64(data[8:], number)
+		load.Header{Sender: sender, Phase: 1, Number: number}.Put(data)
 		return &client.Message{Sender: "#x#d", Type: kind, Data: data}
 	}
 	type seen struct {

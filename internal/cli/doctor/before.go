@@ -9,15 +9,11 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/netip"
-	"slices"
-	"strings"
 	"time"
-
-	"golang.org/x/net/ipv4"
-	"golang.org/x/net/ipv6"
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/ping"
+	"evensong/internal/cli/udptest"
 	"evensong/internal/proto/packet"
 	"evensong/internal/server/config"
 	"evensong/internal/server/host"
@@ -131,7 +127,7 @@ func pingBefore(
 	if g := cfg.Transport.Groups; len(g) > 0 {
 		p.run.Group(g[0].Addr, g[0].Members)
 		p.group = g[0].Addr
-		sendFrom(conn, me.Addr.Addr())
+		_ = udptest.MulticastFrom(conn, me.Addr.Addr(), p.group.Addr()) // else the system chooses the device
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -186,22 +182,6 @@ type prober struct {
 	heard   map[netip.AddrPort]bool
 	ignored map[netip.AddrPort]string
 	buf     [packet.MaxDatagram]byte
-}
-
-// sendFrom makes multicast packets leave through the device of an address.
-func sendFrom(conn *net.UDPConn, a netip.Addr) {
-	list, _ := net.Interfaces()
-	for _, d := range list {
-		addrs, _ := d.Addrs()
-		if !slices.ContainsFunc(addrs, func(x net.Addr) bool { return strings.HasPrefix(x.String(), a.String()+"/") }) {
-			continue
-		}
-		if a.Is4() {
-			_ = ipv4.NewPacketConn(conn).SetMulticastInterface(&d)
-		} else {
-			_ = ipv6.NewPacketConn(conn).SetMulticastInterface(&d)
-		}
-	}
 }
 
 // sealed encrypts a datagram if the cluster has a key.

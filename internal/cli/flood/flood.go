@@ -47,15 +47,14 @@ const (
 	SendOnly
 )
 
-// Config holds the settings of a flood. The zero value has the defaults of Spread, except for the client's name.
+// Config holds the settings of a flood. The zero value has the defaults of Spread, except for name and size.
 type Config struct {
 	// Session has the options of all sessions. With several sessions, a number is added to its Name.
 	Session cli.Options
 	// Servers are the addresses of the daemons, which get equal shares of the sessions. Empty means Session.Address.
 	Servers []string
 	Group   string
-	// Messages is the number of messages of each sender, and Bytes their size. Zero means the defaults. A negative size
-	// means empty messages.
+	// Messages is the number of messages of each sender, and Bytes their size. Zero messages means the default.
 	Messages, Bytes int
 	// Service zero means Reliable, and FIFO with members.
 	Service client.Service
@@ -85,8 +84,6 @@ type Config struct {
 func (c *Config) fill() {
 	c.Group = cmp.Or(c.Group, DefaultGroup)
 	c.Messages = cmp.Or(c.Messages, DefaultMessages)
-	c.Bytes = cmp.Or(c.Bytes, DefaultBytes)
-	c.Bytes = max(c.Bytes, 0)
 	c.Window = cmp.Or(c.Window, DefaultWindow)
 	if len(c.Servers) == 0 {
 		c.Servers = []string{c.Session.Address}

@@ -92,7 +92,8 @@ func TestOneDirection(t *testing.T) {
 	})
 	<-joined
 	awaitMember(t, addr)
-	r, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Direction: SendOnly, Messages: 150, Bytes: -1, Service: client.Safe})
+	r, err := Run(ctx, Config{Session: cli.Options{Address: addr}, Direction: SendOnly, Messages: 150,
+		Service: client.Safe})
 	if err != nil || r.Sent.Messages != 150 || r.Received.Messages != 0 || r.Size != 0 {
 		t.Errorf("%+v, %v", r, err)
 	}

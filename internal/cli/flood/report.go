@@ -23,8 +23,6 @@ type Report struct {
 	Received Flow   `json:"received"`
 	// Latency is from Multicast to the delivery at the same session.
 	Latency *latency.Summary `json:"latency_seconds,omitempty"`
-	// Times has the measurements of Latency.
-	Times *latency.Histogram `json:"-"`
 }
 
 // Flow is a rate of messages. Its time ends when the last message was delivered, or with SendOnly ordered.
@@ -56,7 +54,7 @@ func (f *flood) report() *Report {
 	r.Sent = newFlow(int(f.sent.Load()), f.Bytes, sending)
 	r.Received = newFlow(int(f.received.Load()), f.Bytes, receiving)
 	if all.Count() > 0 {
-		r.Latency, r.Times = new(all.Summary()), all
+		r.Latency = new(all.Summary())
 	}
 	return r
 }

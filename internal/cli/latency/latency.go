@@ -42,14 +42,6 @@ func (h *Histogram) Quantile(q float64) time.Duration {
 	return time.Duration(h.h.ValueAtQuantile(100 * q))
 }
 
-// Mean returns the arithmetic mean, or zero without times.
-func (h *Histogram) Mean() time.Duration {
-	if h.h.TotalCount() == 0 {
-		return 0
-	}
-	return time.Duration(h.h.Mean())
-}
-
 // Add adds the times of o.
 func (h *Histogram) Add(o *Histogram) { h.h.Merge(o.h) }
 
@@ -71,7 +63,8 @@ type Summary struct {
 // Summary returns the statistics of all recorded times.
 func (h *Histogram) Summary() Summary {
 	q := func(q float64) float64 { return h.Quantile(q).Seconds() }
-	return Summary{Count: h.Count(), Min: q(0), Mean: h.Mean().Seconds(), P50: q(0.5), P90: q(0.9), P99: q(0.99), P999: q(0.999), Max: q(1)}
+	return Summary{Count: h.Count(), Min: q(0), Mean: time.Duration(h.h.Mean()).Seconds(),
+		P50: q(0.5), P90: q(0.9), P99: q(0.99), P999: q(0.999), Max: q(1)}
 }
 
 // barWidth is the longest bar of Write.

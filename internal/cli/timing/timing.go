@@ -26,8 +26,8 @@ const (
 	MaxSize      = 1000
 	// DefaultPause between two changes separates their effects.
 	DefaultPause = 10 * time.Millisecond
-	// DefaultPatience bounds the wait for one view.
-	DefaultPatience = 20 * time.Second
+	// patience bounds the wait for one view.
+	patience = 20 * time.Second
 
 	// doneType marks the Safe message that ends the load members.
 	doneType = 2048
@@ -56,14 +56,12 @@ type Config struct {
 	Size int
 	// Count is the number of joins and leaves. Zero means the default.
 	Count int
-	// Pause between two changes. Zero means the default, less than zero means none.
+	// Pause between two changes. Zero means none.
 	Pause time.Duration
 	// Measuring is the number of measuring members for which the load members stay. Zero means one.
 	Measuring int
 	// Flush selects view synchrony: the load members flush before each view.
 	Flush bool
-	// Patience limits the time of one change. Zero means the default.
-	Patience time.Duration
 
 	// Progress, if not nil, is called after each of the Count steps.
 	Progress func(done, total int)
@@ -75,9 +73,7 @@ func (c *Config) fill() {
 	c.Group = cmp.Or(c.Group, DefaultGroup)
 	c.Size = cmp.Or(c.Size, DefaultSize)
 	c.Count = cmp.Or(c.Count, DefaultCount)
-	c.Pause = cmp.Or(c.Pause, DefaultPause)
 	c.Measuring = cmp.Or(c.Measuring, 1)
-	c.Patience = cmp.Or(c.Patience, DefaultPatience)
 	if len(c.Servers) == 0 {
 		c.Servers = []string{c.Session.Address}
 	}
@@ -169,12 +165,7 @@ func Run(ctx context.Context, c Config) ([]Sample, error) {
 
 // enter joins and waits for the first view.
 func (c *Config) enter(ctx context.Context, m member) error {
-	ctx, cancel := context.WithTimeout(ctx, c.Patience)
-	defer cancel()
-	err := m.join(ctx, c.Group)
-	if err == nil {
-		err = m.await(ctx, c.Group, isView)
-	}
+	_, err := (&meter{*c, m}).time(ctx, m.join, isView)
 	if err != nil {
 		return cli.Explain(fmt.Errorf("join a load member: %w", err), c.Session)
 	}
@@ -222,13 +213,13 @@ func (m *meter) run(ctx context.Context) ([]Sample, error) {
 	for n := range m.Count {
 		var s Sample
 		var err error
-		if err = m.pause(ctx); err != nil {
+		if err = cli.Pause(ctx, m.Pause); err != nil {
 			return nil, err
 		}
 		if s.Join, err = m.time(ctx, m.join, isView); err != nil {
 			return nil, err
 		}
-		if err = m.pause(ctx); err != nil {
+		if err = cli.Pause(ctx, m.Pause); err != nil {
 			return nil, err
 		}
 		if s.Leave, err = m.time(ctx, m.leave, hasLeft); err != nil {
@@ -251,7 +242,7 @@ func (m *meter) run(ctx context.Context) ([]Sample, error) {
 
 // time requests a change, and measures the time until it takes effect.
 func (m *meter) time(ctx context.Context, change func(context.Context, string) error, effect func(happened) bool) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, m.Patience)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	start := time.Now()
 	if err := change(ctx, m.Group); err != nil {
@@ -259,11 +250,4 @@ func (m *meter) time(ctx context.Context, change func(context.Context, string) e
 	}
 	err := m.await(ctx, m.Group, effect)
 	return time.Since(start), err
-}
-
-func (m *meter) pause(ctx context.Context) error {
-	if m.Pause < 0 {
-		return nil
-	}
-	return cli.Pause(ctx, m.Pause)
 }

@@ -27,7 +27,8 @@ func limited(t *testing.T) context.Context { return testwait.Context(t) }
 
 func TestAllInOne(t *testing.T) {
 	steps := 0
-	c := Config{Session: cli.Options{Address: serve(t), Name: "member"}, Size: 5, Count: 20, Pause: -1, Progress: func(int, int) { steps++ }}
+	c := Config{Session: cli.Options{Address: serve(t), Name: "member"}, Size: 5, Count: 20,
+		Progress: func(int, int) { steps++ }}
 	samples, err := Run(limited(t), c)
 	if err != nil {
 		t.Fatal(err)
@@ -76,7 +77,8 @@ func TestApart(t *testing.T) {
 
 // TestFlush has members with view synchrony, which flush by themselves.
 func TestFlush(t *testing.T) {
-	samples, err := Run(limited(t), Config{Session: cli.Options{Address: serve(t), Name: "member"}, Size: 3, Count: 5, Pause: -1, Flush: true})
+	c := Config{Session: cli.Options{Address: serve(t), Name: "member"}, Size: 3, Count: 5, Flush: true}
+	samples, err := Run(limited(t), c)
 	if err != nil || len(samples) != 5 {
 		t.Errorf("%v, %v", samples, err)
 	}

@@ -10,8 +10,8 @@ import (
 	"golang.org/x/net/ipv6"
 )
 
-// multicastFrom sends multicast packets through the interface with the address from.
-func multicastFrom(conn *net.UDPConn, from, group netip.Addr) error {
+// MulticastFrom sends multicast packets through the interface with the address from.
+func MulticastFrom(conn *net.UDPConn, from, group netip.Addr) error {
 	ifi, err := findInterface(from.String())
 	if err != nil {
 		return err

@@ -78,7 +78,7 @@ func (s *Sending) Run(ctx context.Context) (*Sent, error) {
 	}
 	defer conn.Close()
 	if s.From.IsValid() && s.To.Addr().IsMulticast() {
-		if err := multicastFrom(conn, s.From, s.To.Addr()); err != nil {
+		if err := MulticastFrom(conn, s.From, s.To.Addr()); err != nil {
 			return nil, fmt.Errorf("send to %v through the interface of %v: %w", s.To.Addr(), s.From, err)
 		}
 	}
@@ -128,8 +128,7 @@ func (r *Sent) Write(w io.Writer) error {
 type Receiving struct {
 	// At is the address to listen at. With port zero, the system chooses one. An invalid address means all addresses.
 	At netip.AddrPort
-	// Group, if valid, is a multicast group to join on Interface. If Interface is empty, the system chooses.
-	Group     netip.Addr
+	// Interface is where to join At, if that is a multicast group. If it is empty, the system chooses.
 	Interface string
 	// Idle is the time without a packet after which a run ends. Zero means no limit. Run always waits for the first
 	// packet.
@@ -248,7 +247,7 @@ func (r *Receiving) limit(ctx context.Context, conn *net.UDPConn) {
 }
 
 func (r *Receiving) listen() (*net.UDPConn, error) {
-	if !r.Group.IsValid() {
+	if !r.At.Addr().IsMulticast() {
 		return net.ListenUDP("udp", net.UDPAddrFromAddrPort(r.At))
 	}
 	var ifi *net.Interface
@@ -258,9 +257,9 @@ func (r *Receiving) listen() (*net.UDPConn, error) {
 			return nil, err
 		}
 	}
-	conn, err := net.ListenMulticastUDP("udp", ifi, net.UDPAddrFromAddrPort(netip.AddrPortFrom(r.Group, r.At.Port())))
+	conn, err := net.ListenMulticastUDP("udp", ifi, net.UDPAddrFromAddrPort(r.At))
 	if err != nil {
-		return nil, fmt.Errorf("join the multicast group %v: %w", r.Group, err)
+		return nil, fmt.Errorf("join the multicast group %v: %w", r.At.Addr(), err)
 	}
 	return conn, nil
 }

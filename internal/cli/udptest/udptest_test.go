@@ -140,7 +140,7 @@ func TestMulticast(t *testing.T) {
 		t.Skip("the loopback interface has no multicast")
 	}
 	group := netip.MustParseAddr("239.255.77.1")
-	at, done := receive(t, Receiving{At: netip.AddrPortFrom(netip.IPv4Unspecified(), 0), Group: group, Interface: lo.Name})
+	at, done := receive(t, Receiving{At: netip.AddrPortFrom(group, 0), Interface: lo.Name})
 	s := Sending{To: netip.AddrPortFrom(group, at.Port()), From: loopback, Count: 3, Bytes: 50, Burst: 1}
 	if _, err := s.Run(t.Context()); err != nil {
 		t.Fatal(err)
