@@ -41,9 +41,14 @@ func TestJudgeHosts(t *testing.T) {
 		"b|daemon x at 10.0.0.9:4803|another cluster|own name or key": func(s *api.Status) {
 			s.Strangers = []api.Stranger{{Name: "x", Address: "10.0.0.9:4803"}}
 		},
-		"a|configuration file than b: Port|copy the right file": func(s *api.Status) { s.Members[0].Differs = []string{"Port"} },
-		"b|ends on 2001-09-1|replace":                           func(s *api.Status) { s.TLS = endingAt(now.Add(48 * time.Hour)) },
-		"all|a 1.0, b 1.1|upgrade":                              func(s *api.Status) { s.Version = "1.1" },
+		"a|than b: order|and restart": func(s *api.Status) {
+			s.Members[0].Differs = []string{"order of daemons differs"}
+		},
+		"a|configuration file than b: Port|copy the right file|monitor reload": func(s *api.Status) {
+			s.Members[0].Differs = []string{"Port"}
+		},
+		"b|ends on 2001-09-1|replace": func(s *api.Status) { s.TLS = endingAt(now.Add(48 * time.Hour)) },
+		"all|a 1.0, b 1.1|upgrade":    func(s *api.Status) { s.Version = "1.1" },
 	} {
 		b := fine()
 		change(b)

@@ -52,11 +52,3 @@ func TestRingOrder(t *testing.T) {
 		}
 	}
 }
-
-func TestAnotherOrderNeedsRestart(t *testing.T) {
-	s := &api.Status{Members: []api.Member{{Name: "b", Differs: []string{"order of daemons differs: a lists"}}}}
-	got := JudgeHosts([]Daemon{{Name: "a", status: s}}, time.Now(), Text)
-	if len(got) != 1 || !strings.Contains(got[0].Next, "restart") {
-		t.Errorf("got %+v", got)
-	}
-}

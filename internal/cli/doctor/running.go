@@ -37,7 +37,7 @@ var (
 // Running makes all daemons measure, through a running one. If the membership changes meanwhile, or updates are
 // waiting, they measure again, unless they are overloaded.
 func Running(ctx context.Context, r monitor.Reach) ([]Daemon, error) {
-	t, silent, err := r.Answering(ctx)
+	t, silent, err := r.Answering(ctx, true)
 	if err != nil {
 		return nil, early(err)
 	}

@@ -72,7 +72,9 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summa
 			hs = join(hs, list, clients)
 		}
 	}
-	statuses := statusesOf(ctx, r, targets)
+	// In a large cluster the first daemons suffice, because connected daemons measure the same distance, and hear the
+	// same refused daemons. The request for events has reported the silent ones.
+	statuses, _ := r.Statuses(ctx, targets[:min(len(targets), api.AtOnce)])
 	timers, tooOld := findShortTimers(statuses), findTooOld(statuses)
 	switch {
 	case found == nil && subject == "":
@@ -88,7 +90,8 @@ func Explain(ctx context.Context, r monitor.Reach, subject string, asJSON, summa
 	if asJSON {
 		return errors.Join(cli.WriteJSON(w, x), missing)
 	}
-	return errors.Join(x.write(w, summary), missing)
+	_, err = io.WriteString(w, x.text(summary))
+	return errors.Join(err, missing)
 }
 
 // membershipChange finds the last change of the membership, or the last one with a number.
@@ -144,7 +147,7 @@ func join(parts ...[]history.History) (out []history.History) {
 	return out
 }
 
-func (x *Explanation) write(w io.Writer, summary bool) error {
+func (x *Explanation) text(summary bool) string {
 	var b strings.Builder
 	print := func(format string, args ...any) { b.WriteString(line(fmt.Sprintf(format, args...)) + "\n") }
 	name := "change " + number(x.Change.Ring)
@@ -188,11 +191,8 @@ func (x *Explanation) write(w io.Writer, summary bool) error {
 	if x.Timers != nil {
 		fmt.Fprintln(&b, x.Timers)
 	}
-	if _, err := io.WriteString(w, b.String()); err != nil || x.Before == nil {
-		return err
+	if x.Before != nil {
+		b.WriteString("\nbefore that:\n" + x.Before.text(summary))
 	}
-	if _, err := io.WriteString(w, "\nbefore that:\n"); err != nil {
-		return err
-	}
-	return x.Before.write(w, summary)
+	return b.String()
 }

@@ -19,13 +19,10 @@ func TestOnlySummaryOmitsCauses(t *testing.T) {
 		x.Before.Causes = append(x.Before.Causes, history.Finding{Text: fmt.Sprint("lost d", i), Evidence: evidence})
 	}
 	for _, summary := range []bool{false, true} {
-		var out strings.Builder
-		if err := x.write(&out, summary); err != nil {
-			t.Fatal(err)
-		}
+		out := x.text(summary)
 		for _, part := range []string{"lost d19", "witness"} {
-			if strings.Contains(out.String(), part) == summary {
-				t.Errorf("summary %v, %q:\n%s", summary, part, &out)
+			if strings.Contains(out, part) == summary {
+				t.Errorf("summary %v, %q:\n%s", summary, part, out)
 			}
 		}
 	}

@@ -3,17 +3,17 @@
 package explain
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"evensong/internal/admin/api"
 	"evensong/internal/admin/history"
+	"evensong/internal/cli"
 	"evensong/internal/cli/monitor"
+	"evensong/internal/testing/testcluster"
 )
 
 func TestShortTimers(t *testing.T) {
@@ -32,12 +32,10 @@ func TestShortTimers(t *testing.T) {
 		s := api.Status{Name: "a", RoundTrips: map[string]api.Duration{"b": second / 10}}
 		s.Host = api.HostState{NeededTimeout: row.needed, TimerSettings: []string{"TimerProfile"}}
 		answers := map[string]any{"/v1/status": s, "/v1/events": history.Page{Daemon: "a", Events: row.events}}
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(w).Encode(answers[r.URL.Path])
-		}))
-		t.Cleanup(server.Close)
-		reach := monitor.Reach{Admin: []string{server.Listener.Addr().String()}, Dir: t.TempDir()}
+		reach := monitor.Reach{Dir: testcluster.ShortDir(t)}
+		serveSocket(t, reach.Dir, "a", func(w http.ResponseWriter, r *http.Request) {
+			_ = cli.WriteJSON(w, answers[r.URL.Path])
+		})
 		var out strings.Builder
 		err := Explain(t.Context(), reach, "", row.asJSON, false, &out)
 		got := fmt.Sprint(&out, err)

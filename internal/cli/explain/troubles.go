@@ -4,13 +4,10 @@ package explain
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 
-	"evensong/internal/admin"
 	"evensong/internal/admin/api"
-	"evensong/internal/cli/monitor"
 )
 
 // A Trouble is a present problem that a daemon reports, and that keeps daemons apart.
@@ -23,18 +20,6 @@ type Trouble struct {
 // String returns the report and its advice in two lines.
 func (t *Trouble) String() string {
 	return line("now at "+t.Daemon+": "+t.Text) + "\n" + line("to do: "+t.Advice)
-}
-
-// statusesOf asks the targets for their status. In a large cluster it asks only the first ones, because connected
-// daemons measure the same distance, and hear the same refused daemons.
-func statusesOf(ctx context.Context, r monitor.Reach, targets []monitor.Target) []api.Status {
-	statuses := make([]api.Status, min(len(targets), api.AtOnce))
-	admin.Each(len(statuses), func(i int) {
-		limited, cancel := r.Limit(ctx)
-		defer cancel()
-		statuses[i], _ = targets[i].Client.Status(limited) // the request for events reports silent daemons
-	})
-	return statuses
 }
 
 // findTooOld returns the first report of daemons that are refused for their release; nil if there is none.

@@ -22,7 +22,7 @@ func TestStatusNamesAbsentDaemons(t *testing.T) {
 		Packets: api.Packets{Ignored: map[string]uint64{"sealed": 40, "key": 2, "token": 1}},
 		Others:  []api.Member{{Name: "e", KeptOut: true, Differs: []string{"only the other daemon lists e"}}},
 	}
-	text := statusOf(t, &Report{Status: s})
+	text := statusOf(&Report{Status: s})
 	for _, want := range []string{
 		"  missing        c d: not connected; start it",
 		"  missing        datagrams with a wrong cluster key arrive; find the sender in the log",
@@ -55,13 +55,11 @@ func TestNotesOfSeveralDaemons(t *testing.T) {
 	}
 	missing := []api.Member{{Name: "z"}}
 	var b strings.Builder
-	if err := (Output{}).writeTable(&b, []*Report{
+	Output{}.writeTable(&b, []*Report{
 		{Daemon: "a", Status: &api.Status{Name: "a", Missing: missing}}, closed("b"), closed("c"),
 		{Daemon: "d", Status: &api.Status{Name: "d", Missing: missing}},
 		{Daemon: "e", Error: "daemon e is not connected"}, {Daemon: "f", Error: "daemon f is not connected"},
-	}); err != nil {
-		t.Fatal(err)
-	}
+	})
 	_, got, _ := strings.Cut(b.String(), "f       no answer")
 	_, got, _ = strings.Cut(got, "\n")
 	if want := "a d: missing z\nb c: this user cannot open the admin socket; " + admin.ErrNotOwner.Error() + "\ne is not connected\nf is not connected\n"; strings.ReplaceAll(got, "\n  ", " ") != want {
@@ -85,7 +83,7 @@ func TestStatusTellsOfTheGroupAddress(t *testing.T) {
 		if got := remark(s, time.Time{}, listAll); got != x.remark {
 			t.Errorf("remark %q, want %q", got, x.remark)
 		}
-		if row := rowOf(statusOf(t, &Report{Status: s}), "group address"); row != x.text {
+		if row := rowOf(statusOf(&Report{Status: s}), "group address"); row != x.text {
 			t.Errorf("row %q, want %q", row, x.text)
 		}
 	}
@@ -122,7 +120,7 @@ func TestFailedNamesAll(t *testing.T) {
 func TestStatusNamesCutLinks(t *testing.T) {
 	s := &api.Status{Name: "a", Missing: []api.Member{{Name: "b", Running: true}, {Name: "c", Running: true}},
 		Lossy: []string{"c"}, CutLinks: []evs.Link{{From: "a", To: "b"}}}
-	text := statusOf(t, &Report{Status: s})
+	text := statusOf(&Report{Status: s})
 	for _, want := range []string{"not pass from a to b", "b: running, but", "c: loses packets"} {
 		if !strings.Contains(text, want) || strings.Contains(text, "start it") {
 			t.Errorf("want %q, and no start, in\n%s", want, text)

@@ -14,10 +14,8 @@ func TestStatusNamesRefusedFiles(t *testing.T) {
 	s := &api.Status{RefusedFiles: []api.RefusedFiles{{Setting: "AdminCertificate", Reason: "no key"}}}
 	var short strings.Builder
 	r := &Report{Status: s, when: time.Now()}
-	if err := writeSummary(&short, 500, r); err != nil {
-		t.Fatal(err)
-	}
-	for _, got := range []string{statusOf(t, r), short.String()} {
+	writeSummary(&short, 500, r)
+	for _, got := range []string{statusOf(r), short.String()} {
 		if strings.Count(got, "the files for AdminCertificate differ from the certificate in use: no key") != 1 {
 			t.Errorf("the status is:\n%s", got)
 		}

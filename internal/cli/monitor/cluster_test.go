@@ -20,6 +20,7 @@ import (
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
+	"evensong/internal/cli"
 	"evensong/internal/testing/testlong"
 )
 
@@ -199,7 +200,7 @@ func TestThreeHosts(t *testing.T) {
 	if text = run(t, func(w io.Writer) error { return Sessions(ctx, at("b"), Output{}, w) }); !strings.Contains(text, "#bob#b") {
 		t.Errorf("sessions of b:\n%s", text)
 	}
-	if err := Status(ctx, at("x"), Output{}, 0, io.Discard); code(err) != exitUsage {
+	if err := Status(ctx, at("x"), Output{}, 0, io.Discard); code(err) != cli.ExitUsage {
 		t.Errorf("status of a daemon that is not there: %v", err)
 	}
 	text = run(t, func(w io.Writer) error { return Set(ctx, all, Output{}, api.Settings{LogLevel: "debug"}, w) })

@@ -67,6 +67,9 @@ func at(ctx context.Context, r Reach, t Target, f func(context.Context, *admin.C
 	return out
 }
 
+// textOf returns the result of a command in the form that at needs.
+func textOf(done api.Done, err error) (string, error) { return done.Text, err }
+
 // outcomes prints the successes, and returns the failures as an error. Equal failures of several daemons share a line.
 func (o Output) outcomes(w io.Writer, all []Outcome) error {
 	var errs []error
@@ -181,10 +184,7 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 	}
 	components = r.asShown(ctx, ts[0], components)
 	p := api.Partition{Components: components, Lease: api.Duration(lease)}
-	cut := func(c context.Context, d *admin.Client) (string, error) {
-		done, err := d.Partition(c, p)
-		return done.Text, err
-	}
+	cut := func(c context.Context, d *admin.Client) (string, error) { return textOf(d.Partition(c, p)) }
 	untold, err := r.canCut(ctx, ts, components, cut)
 	if err != nil {
 		return err
@@ -217,7 +217,7 @@ func Partition(ctx context.Context, r Reach, o Output, components map[string]int
 	}
 	if failed() {
 		for _, t := range ts { // some are cut off and do not know it
-			at(ctx, r, t, func(c context.Context, d *admin.Client) (string, error) { _, err := d.Heal(c); return "", err })
+			at(ctx, r, t, func(c context.Context, d *admin.Client) (string, error) { return textOf(d.Heal(c)) })
 		}
 		done = slices.DeleteFunc(done, func(x Outcome) bool { return x.Daemon == "" })
 		return fmt.Errorf("%w\nthis command has asked the other daemons to end the partition", o.outcomes(w, done))
@@ -386,8 +386,7 @@ func heal(ctx context.Context, r Reach, o Output, ts []Target, w io.Writer) erro
 	var done []Outcome
 	for _, t := range ts {
 		done = append(done, at(ctx, r, t, func(c context.Context, d *admin.Client) (string, error) {
-			done, err := d.Heal(c)
-			return done.Text, err
+			return textOf(d.Heal(c))
 		}))
 	}
 	maps.DeleteFunc(far, func(name string, _ api.Duration) bool { return told[name] })
@@ -491,8 +490,7 @@ func reloadText(x *api.Reloaded) string {
 // Terminate stops daemons at once.
 func Terminate(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	return change(ctx, r, o, w, func(c context.Context, d *admin.Client, _ *Outcome) (string, error) {
-		done, err := d.Terminate(c)
-		return done.Text, err
+		return textOf(d.Terminate(c))
 	})
 }
 
@@ -503,8 +501,7 @@ func CloseSession(ctx context.Context, r Reach, o Output, id uint64, w io.Writer
 		return err
 	}
 	return o.outcomes(w, []Outcome{at(ctx, r, t, func(c context.Context, d *admin.Client) (string, error) {
-		done, err := d.CloseSession(c, id)
-		return done.Text, err
+		return textOf(d.CloseSession(c, id))
 	})})
 }
 
@@ -528,8 +525,7 @@ func Drain(ctx context.Context, r Reach, o Output, d DrainOptions, w io.Writer) 
 	// zero would mean the default there
 	want := api.Drain{Deadline: api.Duration(max(d.Deadline, time.Millisecond))}
 	x := at(ctx, r, t, func(c context.Context, k *admin.Client) (string, error) {
-		done, err := k.Drain(c, want)
-		return done.Text, err
+		return textOf(k.Drain(c, want))
 	})
 	if x.err != nil || d.NoWait {
 		return o.outcomes(w, []Outcome{x})

@@ -56,8 +56,8 @@ func TestDataText(t *testing.T) {
 func TestStateNamesFailure(t *testing.T) {
 	rs := healthy(3, "d%d")
 	rs[0].Status.Data.Commits = false
-	one, all := onTerminal(t, rs)
-	for _, text := range []string{one, statusOf(t, rs[0])} {
+	one, all := onTerminal(rs)
+	for _, text := range []string{one, statusOf(rs[0])} {
 		if !strings.Contains(oneLine(text), "state ready, but updates are waiting") {
 			t.Errorf("the status is\n%s", text)
 		}

@@ -40,15 +40,6 @@ func TestDelaysInStatus(t *testing.T) {
 	}
 }
 
-func TestAnotherOrderNeedsRestart(t *testing.T) {
-	for differs, want := range map[string]string{"order of daemons differs": "and restart", "only a": "monitor reload"} {
-		got := api.FileFindings(&api.Status{Members: []api.Member{{Name: "b", Differs: []string{differs}}}})
-		if !strings.Contains(got[0].Next, want) {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}
-
 func TestTimeoutThroughRing(t *testing.T) {
 	const ms = time.Millisecond
 	for name, row := range map[string]struct{ trip, token, flag, want time.Duration }{

@@ -3,7 +3,6 @@
 package monitor
 
 import (
-	"io"
 	"strings"
 	"testing"
 
@@ -18,16 +17,16 @@ func TestStatusShowsStores(t *testing.T) {
 		Findings: []disklog.Finding{{Text: "the text", Next: "the remedy"}},
 	}
 	data := api.DataState{Commits: true, DiskMachines: &api.DiskMachines{Total: 2, Machines: []disklog.Overview{o}}}
-	for _, write := range []func(io.Writer, int, *Report) error{writeStatus, writeSummary} {
+	for _, write := range []func(*strings.Builder, int, *Report){writeStatus, writeSummary} {
 		var out strings.Builder
-		err := write(&out, 120, &Report{Status: &api.Status{Data: data}})
+		write(&out, 120, &Report{Status: &api.Status{Data: data}})
 		for _, want := range []string{
 			`"d\x1bb" in space "main": running; log 1.0 of 64.0 MiB`,
 			`store "a\n" receiving (5.0 MiB so far), index 3, lag 9`,
 			"the text", "the remedy", "and 1 more",
 		} {
-			if err != nil || !strings.Contains(out.String(), want) {
-				t.Errorf("%v: no %q in\n%s", err, want, &out)
+			if !strings.Contains(out.String(), want) {
+				t.Errorf("no %q in\n%s", want, &out)
 			}
 		}
 	}

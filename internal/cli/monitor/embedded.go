@@ -48,7 +48,7 @@ func (r Reach) CheckDefault(ctx context.Context, port string) error {
 	if r.Dir == "" {
 		running = slices.DeleteFunc(running, isSeparate)
 	}
-	all, errs := r.statuses(ctx, running)
+	all, errs := r.Statuses(ctx, running)
 	for _, t := range running {
 		t.Client.Close()
 	}

@@ -18,7 +18,7 @@ func TestStatusFeatures(t *testing.T) {
 		{Name: "two", Text: "does that", Lacking: []string{"b", "c"}},
 		{Name: "feature-9", Lacking: []string{"b"}},
 	}}
-	text := statusOf(t, &Report{Status: s})
+	text := statusOf(&Report{Status: s})
 	if want := `  features       one
   older release  b c: lacks features of the other daemons; upgrade it. Until then, the cluster does not use ` +
 		"two (does that), feature-9\n"; !strings.Contains(text, want) {
@@ -27,7 +27,7 @@ func TestStatusFeatures(t *testing.T) {
 	if got, want := remark(s, time.Time{}, listAll), "older release b c"; got != want {
 		t.Errorf("note %q, want %q", got, want)
 	}
-	if text := statusOf(t, &Report{Status: &api.Status{}}); strings.Contains(text, "features") {
+	if text := statusOf(&Report{Status: &api.Status{}}); strings.Contains(text, "features") {
 		t.Errorf("before the first membership:\n%s", text)
 	}
 }

@@ -17,7 +17,7 @@ func TestOneOfEach(t *testing.T) {
 	s := api.Status{Slow: api.Slow{Daemon: "b", Sessions: make([]api.Session, 1)}, Partition: &api.PartitionState{}, Draining: &api.DrainState{}, TLS: &api.TLSState{Expires: time.Date(2030, 1, 2, 3, 4, 5, 0, time.UTC)}}
 	r := &Report{Status: &s, Delta: &Delta{}, when: s.TLS.Expires.Add(-25 * time.Hour)}
 	ones(reflect.ValueOf(r).Elem())
-	text := statusOf(t, r)
+	text := statusOf(r)
 	if !strings.Contains(text, "1 daemon in 1 segment,") {
 		t.Errorf("no number of daemons in\n%s", text)
 	}

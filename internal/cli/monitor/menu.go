@@ -143,7 +143,7 @@ func (m *menu) choose(line string) bool {
 		m.showPartition()
 	case "4":
 		m.components, m.sent = map[string]int{}, nil
-		m.report(func(c context.Context, d Target) (string, error) { x, err := d.Client.Heal(c); return x.Text, err }, nil)
+		m.report(func(c context.Context, d Target) (string, error) { return textOf(d.Client.Heal(c)) }, nil)
 	case "5":
 		m.defineFlow()
 	case "6":
@@ -315,8 +315,7 @@ func (m *menu) cut(components map[string]int, told bool) {
 		return
 	}
 	cut := func(c context.Context, d *admin.Client) (string, error) {
-		x, err := d.Partition(c, api.Partition{Components: components})
-		return x.Text, err
+		return textOf(d.Partition(c, api.Partition{Components: components}))
 	}
 	done, ts := 0, m.targets()
 	if told {
@@ -421,5 +420,5 @@ func (m *menu) terminate() {
 	if all {
 		chosen = nil
 	}
-	m.report(func(c context.Context, t Target) (string, error) { x, err := t.Client.Terminate(c); return x.Text, err }, chosen)
+	m.report(func(c context.Context, t Target) (string, error) { return textOf(t.Client.Terminate(c)) }, chosen)
 }

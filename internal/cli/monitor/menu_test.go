@@ -3,11 +3,11 @@
 package monitor
 
 import (
-	"bufio"
 	"errors"
 	"io"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -81,27 +81,14 @@ func TestMenuOfNobody(t *testing.T) {
 func TestMenuLineByLine(t *testing.T) {
 	r := newRing(t, true, "a")
 	in, typed := io.Pipe()
-	shown, out := io.Pipe()
-	go func() {
-		_ = Menu(t.Context(), r.reach(), MenuOptions{Interval: 20 * time.Millisecond}, in, out)
-		out.Close()
-	}()
-	seen := make(chan string, 10_000)
-	go func() {
-		defer close(seen)
-		s := bufio.NewScanner(shown)
-		for s.Scan() {
-			seen <- s.Text()
-		}
-	}()
+	var out testtext.Buffer
+	var menu sync.WaitGroup
+	menu.Go(func() { _ = Menu(t.Context(), r.reach(), MenuOptions{Interval: 20 * time.Millisecond}, in, &out) })
+	seen := 0
 	until := func(text string) {
 		t.Helper()
-		for line := range seen {
-			if strings.Contains(line, text) {
-				return
-			}
-		}
-		t.Fatalf("the menu ended without %q", text)
+		r.wait(text, func() bool { return strings.Contains(out.String()[seen:], text) })
+		seen += strings.Index(out.String()[seen:], text) + len(text)
 	}
 	say := func(line string) {
 		if _, err := io.WriteString(typed, line+"\n"); err != nil {
@@ -121,6 +108,5 @@ func TestMenuLineByLine(t *testing.T) {
 	say("7")
 	until("No flow control is defined")
 	typed.Close()
-	for range seen {
-	}
+	menu.Wait()
 }

@@ -179,9 +179,10 @@ func code(err error) int {
 }
 
 // statusOf returns the full status of a report, without wrapped lines.
-func statusOf(t *testing.T, r *Report) string {
-	t.Helper()
-	return run(t, func(w io.Writer) error { return writeStatus(w, 1000, r) })
+func statusOf(r *Report) string {
+	var b strings.Builder
+	writeStatus(&b, 1000, r)
+	return b.String()
 }
 
 // rowOf returns the text of the last row with this key in a status. It is empty if there is no such row.
@@ -639,5 +640,3 @@ func TestClosedText(t *testing.T) {
 		t.Error("the API's names changed")
 	}
 }
-
-const exitUsage = cli.ExitUsage

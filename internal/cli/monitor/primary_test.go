@@ -18,7 +18,7 @@ func TestStatusPrimary(t *testing.T) {
 		{"", "", ""},
 	} {
 		s := &api.Status{Primary: x.primary, PrimaryReason: x.reason}
-		if got := rowOf(statusOf(t, &Report{Status: s}), "primary"); got != x.want {
+		if got := rowOf(statusOf(&Report{Status: s}), "primary"); got != x.want {
 			t.Errorf("%q: got %q, want %q", x.primary, got, x.want)
 		}
 	}

@@ -3,11 +3,11 @@
 package monitor
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"evensong/internal/cli"
@@ -45,77 +45,67 @@ func (o Output) columns() int {
 
 // atOnce makes f write to memory, and passes the result to w in one call. So "evensong status | head" does not fail
 // with a closed pipe.
-func atOnce(w io.Writer, f func(io.Writer) error) error {
-	var b bytes.Buffer
+func atOnce(w io.Writer, f func(*strings.Builder) error) error {
+	var b strings.Builder
 	err := f(&b)
 	if b.Len() > 0 {
-		_, werr := w.Write(b.Bytes())
+		_, werr := io.WriteString(w, b.String())
 		err = errors.Join(err, werr)
 	}
 	return err
 }
 
 func (o Output) reports(w io.Writer, rs []*Report, stream bool) error {
-	return atOnce(w, func(w io.Writer) error {
+	return atOnce(w, func(w *strings.Builder) error {
 		switch {
 		case o.JSON && stream: // one line for each value
 			return json.NewEncoder(w).Encode(rs)
 		case o.JSON:
 			return cli.WriteJSON(w, rs)
 		}
-		err := o.writeReports(w, rs)
+		o.writeReports(w, rs)
 		if stream {
 			fmt.Fprintln(w)
 		}
-		return err
+		return nil
 	})
 }
 
 // writeReports prints all fields of one daemon and a table of its cluster, or a table of several daemons. On a screen,
 // the table comes first, because the end may not fit.
-func (o Output) writeReports(w io.Writer, rs []*Report) error {
-	if o.Summary && !o.Long && len(rs) > 1 {
-		return o.writeOverview(w, rs)
-	}
-	if len(rs) > 1 && !o.Long {
-		if err := o.writeTable(w, rs); err != nil {
-			return err
+func (o Output) writeReports(w *strings.Builder, rs []*Report) {
+	switch {
+	case len(rs) <= 1 || o.Long:
+		for i, r := range rs {
+			if i > 0 {
+				fmt.Fprintln(w)
+			}
+			o.writeReport(w, r)
 		}
+	case o.Summary:
+		o.writeOverview(w, rs)
+	default:
+		o.writeTable(w, rs)
 		writeLastChanges(w, o.columns(), rs)
-		return nil
 	}
-	for i, r := range rs {
-		if i > 0 {
-			fmt.Fprintln(w)
-		}
-		if err := o.writeReport(w, r); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
-func (o Output) writeReport(w io.Writer, r *Report) error {
-	if r.Status == nil {
+func (o Output) writeReport(w *strings.Builder, r *Report) {
+	switch {
+	case r.Status == nil:
 		name, text := silence(r)
 		writeFolded(w, o.columns(), "daemon "+name+text)
-		return nil
+	case o.Summary && !o.Long:
+		writeSummary(w, o.columns(), r)
+	case len(r.Cluster) == 0:
+		writeStatus(w, o.columns(), r)
+	case o.Screen != nil:
+		o.writeTable(w, r.Cluster)
+		fmt.Fprintln(w)
+		writeStatus(w, o.columns(), r)
+	default:
+		writeStatus(w, o.columns(), r)
+		fmt.Fprintln(w)
+		o.writeTable(w, r.Cluster)
 	}
-	if o.Summary && !o.Long {
-		return writeSummary(w, o.columns(), r)
-	}
-	status := func() error { return writeStatus(w, o.columns(), r) }
-	table := func() error { return o.writeTable(w, r.Cluster) }
-	first, second := status, table
-	if len(r.Cluster) == 0 {
-		return status()
-	}
-	if o.Screen != nil {
-		first, second = table, status
-	}
-	if err := first(); err != nil {
-		return err
-	}
-	fmt.Fprintln(w)
-	return second()
 }

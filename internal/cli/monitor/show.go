@@ -21,10 +21,10 @@ import (
 
 // Members prints the configuration, and the daemons of the file that are not in it.
 func Members(ctx context.Context, r Reach, o Output, w io.Writer) error {
-	return atOnce(w, func(w io.Writer) error { return members(ctx, r, o, w) })
+	return atOnce(w, func(w *strings.Builder) error { return members(ctx, r, o, w) })
 }
 
-func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
+func members(ctx context.Context, r Reach, o Output, w *strings.Builder) error {
 	t, err := r.One(ctx, true)
 	if err != nil {
 		return err
@@ -85,19 +85,13 @@ func members(ctx context.Context, r Reach, o Output, w io.Writer) error {
 	for _, x := range m.Departed {
 		line(&x, "departed")
 	}
-	if err := tw.Flush(); err != nil {
-		return err
-	}
+	_ = tw.Flush() // to memory
 	if text := primaryText(m.Primary, m.PrimaryReason); text != "" {
-		if _, err := fmt.Fprintf(w, "primary: %s\n", text); err != nil {
-			return err
-		}
+		fmt.Fprintf(w, "primary: %s\n", text)
 	}
 	view := &api.Status{Name: "this daemon", Members: m.Members, Missing: m.Missing, Others: m.Others}
 	for _, f := range api.FileFindings(view) {
-		if _, err := fmt.Fprintln(w, "daemon", f); err != nil {
-			return err
-		}
+		fmt.Fprintln(w, "daemon", f)
 	}
 	return nil
 }
@@ -153,10 +147,10 @@ func (r *Reach) addSockets(ctx context.Context, t Target, m api.Members) {
 
 // Groups prints all groups with their sizes, or the members of one.
 func Groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) error {
-	return atOnce(w, func(w io.Writer) error { return groups(ctx, r, o, name, w) })
+	return atOnce(w, func(w *strings.Builder) error { return groups(ctx, r, o, name, w) })
 }
 
-func groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) error {
+func groups(ctx context.Context, r Reach, o Output, name string, w *strings.Builder) error {
 	t, err := r.One(ctx, true)
 	if err != nil {
 		return err
@@ -207,10 +201,10 @@ func groups(ctx context.Context, r Reach, o Output, name string, w io.Writer) er
 
 // Sessions prints the clients of a daemon.
 func Sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
-	return atOnce(w, func(w io.Writer) error { return sessions(ctx, r, o, w) })
+	return atOnce(w, func(w *strings.Builder) error { return sessions(ctx, r, o, w) })
 }
 
-func sessions(ctx context.Context, r Reach, o Output, w io.Writer) error {
+func sessions(ctx context.Context, r Reach, o Output, w *strings.Builder) error {
 	t, err := r.One(ctx, false)
 	if err != nil {
 		return err

@@ -31,9 +31,7 @@ func Status(ctx context.Context, r Reach, o Output, interval time.Duration, w io
 			return func(columns int) string {
 				o.Columns = columns
 				var b strings.Builder
-				if err := o.writeReports(&b, rs); err != nil {
-					return err.Error()
-				}
+				o.writeReports(&b, rs)
 				return b.String()
 			}, err
 		})
@@ -176,7 +174,7 @@ func rowsOf(t table, columns int) rowFunc {
 }
 
 // writeStatus prints every field of a status, in lines of at most so many columns.
-func writeStatus(w io.Writer, columns int, r *Report) error {
+func writeStatus(w *strings.Builder, columns int, r *Report) {
 	t := newTable(w)
 	row := rowsOf(t, columns)
 	writeFolded(w, columns, fmt.Sprintf("daemon %s, version %s, up %v", r.Status.Name, r.Status.Version, r.Status.Uptime))
@@ -188,7 +186,7 @@ func writeStatus(w io.Writer, columns int, r *Report) error {
 	if d := r.Delta; d != nil {
 		row("since last", "%s, %s, %s in %.2f s (%s messages/s)", amount.Of(d.Messages, "message"), amount.Of(d.Packets, "packet"), amount.Of(d.Rounds, "round"), d.Seconds, rate(d.Messages, d.Seconds))
 	}
-	return t.Flush()
+	_ = t.Flush() // to memory
 }
 
 // rowFunc prints a field. Without a key, it continues the previous field.
@@ -201,7 +199,7 @@ func writeMembership(row rowFunc, s *api.Status, found []api.Finding) {
 	if text := primaryText(s.Primary, s.PrimaryReason); text != "" {
 		row("primary", "%s", text)
 	}
-	row("members", "%s", names(s.Members))
+	row("members", "%s", listAll.join(namesOf(s.Members)))
 	writeData(row, &s.Data, found, false)
 	writeDataDetails(row, &s.Data)
 	if used := usedFeatures(s.Features); used != "" {
@@ -209,15 +207,10 @@ func writeMembership(row rowFunc, s *api.Status, found []api.Finding) {
 	}
 	writeRoundTrips(row, s)
 	writeFindings(row, s, found, listAll)
-	for i, c := range s.Changes {
-		if i == 3 {
-			break
-		}
-		key := ""
-		if i == 0 {
-			key = "last changes"
-		}
+	key := "last changes"
+	for _, c := range s.Changes[:min(len(s.Changes), 3)] {
 		row(key, "%s", changeText(&c))
+		key = ""
 	}
 }
 
@@ -330,9 +323,6 @@ func writeOperations(row rowFunc, s *api.Status) {
 		row("draining", "%s left, for %v at most", amount.Of(d.Sessions, "session"), d.Remaining)
 	}
 }
-
-// names lists daemons.
-func names(ms []api.Member) string { return listAll.join(namesOf(ms)) }
 
 func namesOf(ms []api.Member) (out []string) {
 	for _, m := range ms {

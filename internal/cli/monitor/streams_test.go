@@ -30,9 +30,8 @@ func TestStatusOfStreams(t *testing.T) {
 	s.Streams.Peers[0].Announced = "10.0.0.9:4803"
 	var long, short strings.Builder
 	r := &Report{Status: s, when: now}
-	if err := errors.Join(writeStatus(&long, 500, r), writeSummary(&short, 500, r)); err != nil {
-		t.Fatal(err)
-	}
+	writeStatus(&long, 500, r)
+	writeSummary(&short, 500, r)
 	const trouble = "cannot connect to 10.0.0.3:4803: name \\u001b[2J evil \ufffd; "
 	ends := `the peer certificate "ring" ends on ` + end.UTC().Format(time.DateOnly)
 	for out, parts := range map[string][]string{
@@ -52,9 +51,8 @@ func TestStatusOfStreams(t *testing.T) {
 			t.Errorf("%q in\n%s", word, out)
 		}
 	}
-	long.Reset()
-	err := writeStatus(&long, 500, &Report{Status: &api.Status{}})
-	if out := long.String(); err != nil || strings.Contains(out, "transport") || !strings.Contains(out, "packet size") {
-		t.Errorf("a status without a transport: %v\n%s", err, out)
+	out := statusOf(&Report{Status: &api.Status{}})
+	if strings.Contains(out, "transport") || !strings.Contains(out, "packet size") {
+		t.Errorf("a status without a transport:\n%s", out)
 	}
 }

@@ -42,15 +42,12 @@ func healthy(daemons int, format string) (rs []*Report) {
 }
 
 // onTerminal returns the output of "status" at the first daemon, and of "status --all".
-func onTerminal(t *testing.T, rs []*Report) (one, all string) {
-	t.Helper()
+func onTerminal(rs []*Report) (one, all string) {
 	first := *rs[0]
 	first.Cluster = rs
 	var out [2]strings.Builder
 	for i, list := range [][]*Report{{&first}, rs} {
-		if err := (Output{Summary: true, Columns: 80}).writeReports(&out[i], list); err != nil {
-			t.Fatal(err)
-		}
+		Output{Summary: true, Columns: 80}.writeReports(&out[i], list)
 	}
 	return out[0].String(), out[1].String()
 }
@@ -58,7 +55,7 @@ func onTerminal(t *testing.T, rs []*Report) (one, all string) {
 func TestSummaryHasTenLines(t *testing.T) {
 	for _, format := range []string{"%d", "host-%d", "long-name-of-host%02d"} {
 		for _, daemons := range []int{1, 2, 3, 5, 6, 7, 64} {
-			one, all := onTerminal(t, healthy(daemons, format))
+			one, all := onTerminal(healthy(daemons, format))
 			for _, text := range []string{one, all} {
 				if strings.Count(text, "\n") > 10 || !strings.Contains(text, "0.2.0") || !strings.Contains(text, "accepts updates") {
 					t.Errorf("%d daemons: want at most ten lines, with the version and the data:\n%s", daemons, text)
@@ -134,20 +131,21 @@ func TestSummaryShowsTroubles(t *testing.T) {
 	} {
 		has := func(text, want string) bool { return strings.Contains(strings.Join(strings.Fields(text), " "), want) }
 		rs := healthy(20, "host-%02d")
-		if one, all := onTerminal(t, rs); has(one, c.own) || c.other != "" && has(one+all, c.other) {
+		if one, all := onTerminal(rs); has(one, c.own) || c.other != "" && has(one+all, c.other) {
 			t.Errorf("a healthy cluster has %q or %q:\n%s%s", c.own, c.other, one, all)
 		}
 		c.make(rs[19].Status)
-		if one, all := onTerminal(t, rs); !has(one, c.other) || !has(all, c.other) {
+		if one, all := onTerminal(rs); !has(one, c.other) || !has(all, c.other) {
 			t.Errorf("another daemon: no %q in both\n%s%s", c.other, one, all)
 		}
-		if one, _ := onTerminal(t, rs[19:]); !has(one, c.own) {
+		if one, _ := onTerminal(rs[19:]); !has(one, c.own) {
 			t.Errorf("no %q in\n%s", c.own, one)
 		}
 	}
 	rs := healthy(20, "host-%02d")
 	rs[19] = &Report{Daemon: "host-19", Error: "timed out"}
-	if one, all := onTerminal(t, rs); !strings.Contains(one, "host-19: timed out") || !strings.Contains(all, "host-19: timed out") {
+	one, all := onTerminal(rs)
+	if !strings.Contains(one, "host-19: timed out") || !strings.Contains(all, "host-19: timed out") {
 		t.Errorf("a silent daemon is not in both\n%s%s", one, all)
 	}
 }
@@ -163,7 +161,7 @@ func TestSummaryOfLargeCluster(t *testing.T) {
 		}
 	}
 	rs[77].Status.Host.Starved = true
-	one, all := onTerminal(t, rs)
+	one, all := onTerminal(rs)
 	for _, text := range []string{one, all} {
 		if strings.Count(text, "\n") > 32 || !strings.Contains(text, "d077: too little CPU time") || !strings.Contains(text, "d100") {
 			t.Errorf("want a short text with d077 and d100:\n%s", text)
@@ -172,16 +170,14 @@ func TestSummaryOfLargeCluster(t *testing.T) {
 	for _, r := range rs[:100] {
 		r.Status.Host.Starved = true
 	}
-	one, all = onTerminal(t, rs)
+	one, all = onTerminal(rs)
 	for _, text := range []string{one, all} {
 		if strings.Count(text, "\n") > 32 || strings.Count(text, "too little") != 1 || strings.Contains(text, "start it") {
 			t.Errorf("want a short text that names the overload once:\n%s", text)
 		}
 	}
 	var piped strings.Builder
-	if err := (Output{}).writeReports(&piped, rs); err != nil {
-		t.Fatal(err)
-	}
+	Output{}.writeReports(&piped, rs)
 	for _, r := range rs {
 		if !strings.Contains(piped.String(), "\n"+r.Daemon+"  ") {
 			t.Errorf("a pipe gets no line for %s", r.Daemon)
@@ -205,12 +201,8 @@ func TestSummarySparesOverloadedRing(t *testing.T) {
 // The summary and the full status show the lease of locks.
 func TestStatusShowsLease(t *testing.T) {
 	rs := healthy(3, "d%d")
-	one, _ := onTerminal(t, rs)
-	var full strings.Builder
-	if err := writeStatus(&full, 80, rs[0]); err != nil {
-		t.Fatal(err)
-	}
-	for _, text := range []string{one, full.String()} {
+	one, _ := onTerminal(rs)
+	for _, text := range []string{one, statusOf(rs[0])} {
 		if !strings.Contains(strings.Join(strings.Fields(text), " "), "lock lease 3s") {
 			t.Errorf("no lease in\n%s", text)
 		}
@@ -229,7 +221,7 @@ func TestOverviewDuringChange(t *testing.T) {
 	}
 	rs[1].Status.Ring = "8.1"
 	rs[3] = &Report{Daemon: "d03", Error: "timed out"}
-	_, all := onTerminal(t, rs)
+	_, all := onTerminal(rs)
 	for _, want := range []string{"and 14 more, all in a membership change", "last change    at d01: ", "missing d03 d20"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("no %q in\n%s", want, all)
@@ -243,7 +235,7 @@ func TestStatusAdvisesEmbedder(t *testing.T) {
 		rs := healthy(3, "d%d")
 		rs[0].Status.Embedded = isEmbedded
 		rs[0].Status.Others = []api.Member{{Name: "x", Differs: []string{"port"}}}
-		one, _ := onTerminal(t, rs)
+		one, _ := onTerminal(rs)
 		if strings.Contains(oneLine(one), api.EmbeddedAdvice) != isEmbedded {
 			t.Errorf("embedded is %v, and the status is\n%s", isEmbedded, one)
 		}

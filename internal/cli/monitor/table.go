@@ -27,16 +27,13 @@ func (t table) Write(p []byte) (int, error) { return termsafe.Writer(t.Writer).W
 
 // writeTable prints a line for each daemon, and remarks below the table. With names of 19 characters, the longest that
 // daemons have, the table fits usualColumns.
-func (o Output) writeTable(w io.Writer, rs []*Report) error {
-	if err := o.writeRows(w, rs); err != nil {
-		return err
-	}
+func (o Output) writeTable(w *strings.Builder, rs []*Report) {
+	o.writeRows(w, rs)
 	notesOf(rs, listAll).write(w, o.columns(), listAll)
-	return nil
 }
 
 // writeRows prints a line for each daemon.
-func (o Output) writeRows(w io.Writer, rs []*Report) error {
+func (o Output) writeRows(w *strings.Builder, rs []*Report) {
 	t := newTable(w)
 	row := func(name, state, up, clients, messages, speed, retransmitted string) {
 		if o.rates {
@@ -58,7 +55,7 @@ func (o Output) writeRows(w io.Writer, rs []*Report) error {
 		row(s.Name, state(s), age(s.Uptime), short(uint64(s.Clients.All())), short(s.Order.DeliveredMessages), speed,
 			short(s.Packets.Retransmitted))
 	}
-	return t.Flush()
+	_ = t.Flush() // to memory
 }
 
 // notesOf returns the remarks about daemons.

@@ -81,8 +81,8 @@ func request[T any](ctx context.Context, timeout time.Duration, call func(contex
 	return call(ctx)
 }
 
-// statuses asks all targets for their status. A daemon that stays silent is not asked again: its client fails at once.
-func (r *Reach) statuses(ctx context.Context, ts []Target) ([]api.Status, []error) {
+// Statuses asks all targets for their status. A daemon that stays silent is not asked again: its client fails at once.
+func (r *Reach) Statuses(ctx context.Context, ts []Target) ([]api.Status, []error) {
 	all := make([]api.Status, len(ts))
 	errs := make([]error, len(ts))
 	admin.Each(len(ts), func(i int) { all[i], errs[i] = request(ctx, r.timeout(), ts[i].Client.Status) })
@@ -199,7 +199,7 @@ func (r *Reach) ofOneCluster(ctx context.Context) ([]Target, error) {
 		return nil, err
 	}
 	places := map[string]string{}
-	all, errs := r.statuses(ctx, ts)
+	all, errs := r.Statuses(ctx, ts)
 	for i, t := range ts {
 		if errs[i] == nil {
 			places[all[i].Cluster] = t.At
@@ -264,7 +264,7 @@ func Choices(ctx context.Context, dir string) []string {
 // widen adds the daemons that the targets can reach.
 func (r *Reach) widen(ctx context.Context, ts, here []Target, o admin.DialOptions) []Target {
 	have := map[string]bool{}
-	all, errs := r.statuses(ctx, ts)
+	all, errs := r.Statuses(ctx, ts)
 	for i, s := range all {
 		if errs[i] == nil {
 			ts[i].Name = s.Name
@@ -311,7 +311,7 @@ func through(t Target, name string) Target {
 // member finds a daemon by its name through the daemons with sockets on this machine.
 func (r *Reach) member(ctx context.Context, name string, sockets []Target) (found []Target) {
 	clusters := map[string]bool{}
-	all, errs := r.statuses(ctx, sockets)
+	all, errs := r.Statuses(ctx, sockets)
 	for i, s := range all {
 		shown, known := shownName(&s, name)
 		if errs[i] == nil && !clusters[s.Cluster] && known {
@@ -352,7 +352,7 @@ func findDaemon(s *api.Status, names []string, name string) (int, error) {
 // One returns the daemon for a request. It fails if there are several, unless they are of one cluster and the command
 // only reads data that all of them have.
 func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
-	t, silent, err := r.choose(ctx, reading)
+	t, silent, err := r.Answering(ctx, reading)
 	if err == nil && len(silent) > 0 { // they may belong to another cluster
 		return Target{}, usage("several daemons run on this machine, and there is no answer from %s; "+
 			"choose one that answers, such as: --admin %s", describeTargets(silent), t.At)
@@ -360,14 +360,8 @@ func (r *Reach) One(ctx context.Context, reading bool) (Target, error) {
 	return t, err
 }
 
-// Answering is like One for a command that only reads, but it passes over the daemons that stay silent, and returns
-// them, too.
-func (r *Reach) Answering(ctx context.Context) (t Target, silent []Target, err error) {
-	return r.choose(ctx, true)
-}
-
-// choose returns the daemon for a request among those that answer, and the daemons that stay silent.
-func (r *Reach) choose(ctx context.Context, reading bool) (t Target, silent []Target, err error) {
+// Answering is like One, but it passes over the daemons that stay silent, and returns them, too.
+func (r *Reach) Answering(ctx context.Context, reading bool) (t Target, silent []Target, err error) {
 	ts, err := r.Targets(ctx)
 	if err != nil {
 		return Target{}, nil, err
@@ -377,7 +371,7 @@ func (r *Reach) choose(ctx context.Context, reading bool) (t Target, silent []Ta
 	}
 	var answering []Target
 	clusters := map[string]bool{}
-	all, errs := r.statuses(ctx, ts)
+	all, errs := r.Statuses(ctx, ts)
 	for i, err := range errs {
 		switch {
 		case err == nil:

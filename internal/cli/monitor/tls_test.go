@@ -40,10 +40,10 @@ func TestStatusTLS(t *testing.T) {
 	} {
 		s := &api.Status{TLS: x.tls, Clients: api.Clients{TLSConnections: 3, TLSHandshakes: 9, TLSFailures: 2}}
 		now := end.Add(-x.left)
-		if got := rowOf(statusOf(t, &Report{Status: s, when: now}), "TLS"); got != x.row {
+		if got := rowOf(statusOf(&Report{Status: s, when: now}), "TLS"); got != x.row {
 			t.Errorf("%+v, %v left:\n got  %q\n want %q", x.tls, x.left, got, x.row)
 		}
-		if got := rowOf(statusOf(t, &Report{Status: s, when: now}), "certificate"); !strings.HasPrefix(got, x.remark) {
+		if got := rowOf(statusOf(&Report{Status: s, when: now}), "certificate"); !strings.HasPrefix(got, x.remark) {
 			t.Errorf("%+v, %v left: the warning is %q", x.tls, x.left, got)
 		}
 		if got := remark(s, now, listAll); got != x.remark {

@@ -20,7 +20,7 @@ func TestTransferText(t *testing.T) {
 		transfer.Name = "c"
 		transfer.Donor = "a"
 		s := &api.Status{Data: api.DataState{Transfers: []api.DataTransfer{transfer}}}
-		if got := oneLine(statusOf(t, &Report{Status: s})); strings.Count(got, want) != 1 {
+		if got := oneLine(statusOf(&Report{Status: s})); strings.Count(got, want) != 1 {
 			t.Errorf("%+v gives %q, want %q", transfer, got, want)
 		}
 	}

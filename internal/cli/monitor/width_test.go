@@ -3,7 +3,6 @@
 package monitor
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -52,14 +51,12 @@ func TestStatusFits(t *testing.T) {
 	for columns, tables := range map[int]bool{0: true, 200: true, 80: true, 60: false, 10: false} {
 		o := Output{Columns: columns, Long: true, rates: true}
 		var b strings.Builder
-		err := o.writeReports(&b, []*Report{{Daemon: r.Daemon, Status: r.Status, Delta: r.Delta}})
+		o.writeReports(&b, []*Report{{Daemon: r.Daemon, Status: r.Status, Delta: r.Delta}})
 		if tables {
 			table := o
 			table.Long = false
-			err = errors.Join(err, o.writeReports(&b, []*Report{r}), table.writeReports(&b, r.Cluster))
-		}
-		if err != nil {
-			t.Fatal(err)
+			o.writeReports(&b, []*Report{r})
+			table.writeReports(&b, r.Cluster)
 		}
 		for line := range strings.Lines(b.String()) {
 			if n := utf8.RuneCountInString(line) - 1; n > o.columns() {
