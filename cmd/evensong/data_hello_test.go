@@ -26,18 +26,29 @@ func TestDataCommandsSaySo(t *testing.T) {
 		"kv list @", "kv watch @ m", "locks @", "lock @ --break l", "elect @ --break l",
 		"data spaces @", "data export @ --all", "data import @ FILE", "data stores copies @ m 2",
 	} {
-		l := testport.Listen(t)
-		args := strings.Fields(line)
-		for i := range args {
-			args[i] = strings.NewReplacer("@", "--server="+l.Addr().String(), "FILE", file, "_", " ").Replace(args[i])
-		}
-		hello := make(chan frame.NativeHello)
-		go func() { hello <- refuseHello(l) }()
-		_, _, stderr := evensong(args...)
-		_ = l.Close()
-		if h := <-hello; !slices.Contains(h.Capabilities, frame.NativeCapData) {
-			t.Errorf("%s: the hello has the capabilities %q: %s", line, h.Capabilities, stderr)
-		}
+		wantHello(t, line, file, frame.NativeCapData)
+	}
+}
+
+// A command that prints events asks whether its daemon is primary.
+func TestWatchAsksForPrimary(t *testing.T) {
+	wantHello(t, "sub @ Küche", "", frame.NativeCapPrimary, frame.NativeCapReceipt)
+}
+
+// wantHello checks that a command fails at a daemon that refuses it, after a hello with these capabilities.
+func wantHello(t *testing.T, line, file string, want ...string) {
+	l := testport.Listen(t)
+	args := strings.Fields(line)
+	for i := range args {
+		args[i] = strings.NewReplacer("@", "--server="+l.Addr().String(), "FILE", file, "_", " ").Replace(args[i])
+	}
+	hello := make(chan frame.NativeHello)
+	go func() { hello <- refuseHello(l) }()
+	code, _, stderr := evensong(args...)
+	_ = l.Close()
+	got := (<-hello).Capabilities
+	if code == 0 || slices.ContainsFunc(want, func(c string) bool { return !slices.Contains(got, c) }) {
+		t.Errorf("%s: status %d after a hello with the capabilities %q: %s", line, code, got, stderr)
 	}
 }
 

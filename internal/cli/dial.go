@@ -63,9 +63,6 @@ func (o *Options) Connect(ctx context.Context, more ...client.Option) (*client.C
 			break
 		}
 	}
-	if len(errs) == 1 {
-		return nil, errs[0]
-	}
 	return nil, errors.Join(errs...)
 }
 
@@ -123,8 +120,11 @@ var adviceForGo = []string{
 }
 
 // Explain adds the exit code and the next step to an error of a session with options o. It removes advice for Go
-// programs. It returns an *ExitError unchanged.
+// programs. It returns an *ExitError, and nil, unchanged.
 func Explain(err error, o Options) error {
+	if err == nil {
+		return nil
+	}
 	if e, ok := errors.AsType[*ExitError](err); ok {
 		return e
 	}

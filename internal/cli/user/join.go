@@ -3,6 +3,7 @@
 package user
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,10 +39,7 @@ func Converse(ctx context.Context, c Conversation, in io.Reader, out, errOut io.
 	scr, restore := newScreen(in, out, errOut)
 	defer restore()
 	notify(conn, scr.print)
-	if err := converse(ctx, conn, c, scr); err != nil {
-		return cli.Explain(err, c.Options)
-	}
-	return nil
+	return cli.Explain(converse(ctx, conn, c, scr), c.Options)
 }
 
 // talkHelp lists the commands that a user can type. In a pipe, every line is a message.
@@ -62,12 +60,7 @@ func converse(ctx context.Context, conn Conn, c Conversation, scr screen) (err e
 		}
 		s.receiveOff()
 		scr.setPrompt("")
-		if closeErr := conn.Close(); err == nil {
-			err = closeErr
-		}
-		if err == nil {
-			err = s.refusals()
-		}
+		err = cmp.Or(err, conn.Close(), s.refusals())
 		if err == nil && !scr.interactive() { // on a terminal, the user sees which lines have come back
 			err = t.unconfirmed()
 		}

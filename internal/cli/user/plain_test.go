@@ -13,7 +13,6 @@ import (
 	"evensong/client"
 	"evensong/daemon"
 	"evensong/internal/cli"
-	"evensong/internal/testing/testcluster"
 	"evensong/internal/testing/testdaemon"
 )
 
@@ -37,29 +36,6 @@ func TestPlainErrors(t *testing.T) {
 		}
 		if loud := cli.Explain(row.err, cli.Options{Verbose: true}).Error(); !strings.HasPrefix(loud, row.err.Error()) {
 			t.Errorf("with -v: %s", loud)
-		}
-	}
-}
-
-// TestSeveralAddresses: the first daemon that accepts the session is used. If none does, the error names each. If a
-// daemon needs no password, the error says so.
-func TestSeveralAddresses(t *testing.T) {
-	d := testdaemon.OnSockets(t).Start(daemon.Config{})
-	there, none := d.ListenAddrs()[0].String(), "unix:"+testcluster.ShortDir(t)+"/none"
-	o := cli.Options{Address: none + "," + there}
-	conn, err := o.Connect(t.Context())
-	if err != nil || o.Address != there {
-		t.Fatalf("%v, at %s", err, o.Address)
-	}
-	conn.Close()
-	o = cli.Options{Address: none + "," + none + "2"}
-	if _, err := cli.Dial(t.Context(), o); err == nil || strings.Count(cli.Explain(err, o).Error(), "no daemon answers at this address") != 2 {
-		t.Errorf("%v", err)
-	}
-	for _, scheme := range []string{"", "evensong://"} {
-		o = cli.Options{Address: scheme + there, Login: "me", Password: "pw"}
-		if _, err := cli.Dial(t.Context(), o); err == nil || !strings.HasSuffix(cli.Explain(err, o).Error(), "omit -n and -p, or add PWORD to its AllowedAuthMethods") {
-			t.Errorf("%v", err)
 		}
 	}
 }

@@ -5,6 +5,7 @@ package user
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,11 +79,7 @@ func Publish(ctx context.Context, p Publication) (sent int, err error) {
 }
 
 func publish(ctx context.Context, conn Conn, p Publication) (sent int, err error) {
-	defer func() {
-		if closeErr := conn.Close(); err == nil && closeErr != nil {
-			err = cli.Explain(closeErr, p.Options)
-		}
-	}()
+	defer func() { err = cmp.Or(err, cli.Explain(conn.Close(), p.Options)) }()
 	receive, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	sending, stop := context.WithCancel(ctx)
 	defer stop()

@@ -3,11 +3,9 @@
 package user
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"errors"
-	"io"
 	"net/netip"
 	"strings"
 	"testing"
@@ -65,31 +63,18 @@ func TestAnotherDaemon(t *testing.T) {
 	d := start("d", loopback, other)
 	ctx, cancel := context.WithCancel(testwait.Context(t))
 	defer cancel()
-	shown, out := io.Pipe()
+	out := new(watchedBuffer)
 	done := make(chan error, 1)
-	go func() {
-		s := Subscription{Options: cli.Options{Address: "evensong://" + d.ListenAddrs()[0].String(), Name: "me"}, Groups: []string{"g"}, Format: Text, Views: true}
-		done <- Subscribe(ctx, s, out)
-		out.Close()
-	}()
-	lines := bufio.NewScanner(shown)
-	until := func(want string) {
-		t.Helper()
-		for lines.Scan() {
-			if strings.Contains(lines.Text(), want) {
-				return
-			}
-		}
-		t.Fatalf("the subscription ended without %q", want)
-	}
-	until("you joined")
+	o := cli.Options{Address: "evensong://" + d.ListenAddrs()[0].String(), Name: "me"}
+	s := Subscription{Options: o, Groups: []string{"g"}, Format: Text, Views: true}
+	go func() { done <- Subscribe(ctx, s, out) }()
+	out.waitFor(t, "you joined")
 	e := start("e", other, d.Addr())
-	until("daemon e is available if this one stops")
-	e.Close()
-	until("no other daemon is available if this one stops")
+	out.waitFor(t, "daemon e is available if this one stops")
+	out.Take()
+	_ = e.Close()
+	out.waitFor(t, "no other daemon is available if this one stops")
 	cancel()
-	for lines.Scan() {
-	}
 	if err := <-done; err != nil {
 		t.Error(err)
 	}

@@ -76,14 +76,6 @@ func TestSubscriptionMoves(t *testing.T) {
 	}
 }
 
-// notices passes each notice to the test.
-type notices chan string
-
-func (n notices) Write(p []byte) (int, error) {
-	n <- string(p)
-	return len(p), nil
-}
-
 // TestPublicationMoves: lines that come after the loss of a daemon are sent at the next one. The command does not claim
 // that all messages were delivered.
 func TestPublicationMoves(t *testing.T) {
@@ -92,7 +84,7 @@ func TestPublicationMoves(t *testing.T) {
 	_, second := alone(t, "b")
 	before, after := meet(ctx, t, first, "chat", 1), meet(ctx, t, second, "chat", 1)
 	lines, input := io.Pipe()
-	told, done := make(notices, 10), make(chan error, 1)
+	told, done := new(watchedBuffer), make(chan error, 1)
 	go func() {
 		_, err := Publish(ctx, Publication{Options: cli.Options{Address: first + "," + second, Timeout: time.Minute},
 			Groups: []string{"chat"}, Lines: lines, Service: client.Agreed, Notices: told})
@@ -108,16 +100,8 @@ func TestPublicationMoves(t *testing.T) {
 	}
 	send("one", before)
 	a.Close()
-	for _, want := range []string{"the session with " + first + " is lost", "connected to " + second} {
-		select {
-		case text := <-told:
-			if !strings.Contains(text, want) {
-				t.Errorf("%q; want %q", text, want)
-			}
-		case <-ctx.Done():
-			t.Fatal("no notice: " + want)
-		}
-	}
+	told.waitFor(t, "the session with "+first+" is lost")
+	told.waitFor(t, "\nevensong: connected to "+second)
 	send("two", after)
 	input.Close()
 	if err := <-done; err == nil || !strings.Contains(err.Error(), "may not have been delivered") {
@@ -134,7 +118,7 @@ func TestPublicationInterrupted(t *testing.T) {
 	a, first := alone(t, "a")
 	lines, input := io.Pipe()
 	defer input.Close()
-	told, done := make(notices, 10), make(chan error, 1)
+	told, done := new(watchedBuffer), make(chan error, 1)
 	go func() {
 		addresses := first + ",unix:" + testcluster.ShortDir(t) + "/none"
 		_, err := Publish(ctx, Publication{Options: cli.Options{Address: addresses},
@@ -143,10 +127,7 @@ func TestPublicationInterrupted(t *testing.T) {
 	}()
 	io.WriteString(input, "one\n")
 	a.Close()
-	<-told
-	if text := <-told; !strings.Contains(text, "no daemon accepts a session; this command tries again") {
-		t.Errorf("notice %q", text)
-	}
+	told.waitFor(t, "\nevensong: no daemon accepts a session; this command tries again")
 	interrupt()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Errorf("the command ended with %v", err)

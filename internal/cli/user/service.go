@@ -4,6 +4,7 @@ package user
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"evensong/client"
@@ -14,18 +15,12 @@ var ServiceNames = []string{"unreliable", "reliable", "fifo", "causal", "agreed"
 
 var services = []client.Service{client.Unreliable, client.Reliable, client.FIFO, client.Causal, client.Agreed, client.Safe}
 
-// ParseService returns the level with a name, in upper or lower case. A prefix is enough if it is unique.
+// ParseService returns the level with a name, in upper or lower case. A prefix is enough, because all names begin with
+// different letters.
 func ParseService(name string) (client.Service, error) {
-	var found []client.Service
-	for i, n := range ServiceNames {
-		if low := strings.ToLower(name); low == n {
-			return services[i], nil
-		} else if low != "" && strings.HasPrefix(n, low) {
-			found = append(found, services[i])
-		}
+	i := slices.IndexFunc(ServiceNames, func(n string) bool { return strings.HasPrefix(n, strings.ToLower(name)) })
+	if i < 0 || name == "" {
+		return 0, fmt.Errorf("unknown service %q; use %s", name, strings.Join(ServiceNames, ", "))
 	}
-	if len(found) == 1 {
-		return found[0], nil
-	}
-	return 0, fmt.Errorf("unknown service %q; use %s", name, strings.Join(ServiceNames, ", "))
+	return services[i], nil
 }

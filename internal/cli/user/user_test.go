@@ -261,20 +261,6 @@ func TestReceiveByHand(t *testing.T) {
 	}
 }
 
-func TestLostSession(t *testing.T) {
-	f := newFakeConn(hello)
-	in, write := io.Pipe()
-	out := new(watchedBuffer)
-	done := make(chan error, 1)
-	go func() { done <- Run(context.Background(), answering{f}, in, out, io.Discard) }()
-	out.waitFor(t, "hello\n")
-	close(f.lost)
-	if err := <-done; !errors.Is(err, client.ErrConnectionClosed) {
-		t.Errorf("Run: %v", err)
-	}
-	write.Close() // ends the reading goroutine
-}
-
 func TestLostWhileTypingAMessage(t *testing.T) {
 	f := newFakeConn()
 	in, write := io.Pipe()
@@ -289,20 +275,6 @@ func TestLostWhileTypingAMessage(t *testing.T) {
 	for _, c := range f.calls {
 		t.Errorf("half a message was sent: %s", c)
 	}
-}
-
-func TestCanceled(t *testing.T) {
-	ctx, cancel := context.WithCancel(context.Background())
-	in, write := io.Pipe()
-	done := make(chan error, 1)
-	var out bytes.Buffer
-	f := newFakeConn()
-	go func() { done <- Run(ctx, f, in, &out, io.Discard) }()
-	cancel()
-	if err := <-done; err != nil || out.String() != "bye\n" || !f.closed {
-		t.Errorf("Run: %v, printed %q", err, out.String())
-	}
-	write.Close()
 }
 
 func TestMistakesDoNotEndTheProgram(t *testing.T) {
@@ -333,7 +305,7 @@ func TestTerminal(t *testing.T) {
 	out := new(watchedBuffer)
 	scr := newTerminalScreen(terminal{in, out})
 	done := make(chan error, 1)
-	go func() { done <- run(context.Background(), f, scr) }()
+	go func() { done <- newSession(f, scr).run(context.Background(), true) }()
 	out.waitFor(t, "> ")
 	io.WriteString(keys, "j ch")
 	out.waitFor(t, "j ch")

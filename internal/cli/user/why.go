@@ -42,8 +42,8 @@ func whyNetwork(v *client.View, me string, before *client.View) string {
 		}
 		return "daemons were disconnected or reconnected"
 	}
-	gone, kept := split(before.Members, v.Members)
-	fresh, _ := split(v.Members, before.Members)
+	gone, fresh := without(before.Members, v.Members), without(v.Members, before.Members)
+	kept := len(before.Members) - len(gone)
 	var parts []string
 	if daemons := without(daemonsOf(gone), daemonsOf(v.Members)); len(daemons) > 0 {
 		parts = append(parts, lostText(daemons, v.Detail))
@@ -57,10 +57,10 @@ func whyNetwork(v *client.View, me string, before *client.View) string {
 	if len(gone) > 0 && v.Rank(me) >= 0 {
 		// The vs set can be smaller than kept: a daemon that has paused reaches the same view through other views.
 		switch total := len(before.Members); {
-		case 2*len(kept) < total:
+		case 2*kept < total:
 			former := amount.Of(total, "member")
-			parts = append(parts, fmt.Sprintf("you are in the minority: %d of the former %s", len(kept), former))
-		case 2*len(kept) == total:
+			parts = append(parts, fmt.Sprintf("you are in the minority: %d of the former %s", kept, former))
+		case 2*kept == total:
 			parts = append(parts, fmt.Sprintf("you are in one half of the former %s", amount.Of(total, "member")))
 		}
 	}
@@ -87,18 +87,6 @@ func lostText(daemons []string, d client.Detail) string {
 		return daemonList(daemons, "was", "were") + " excluded (cannot exchange messages with all other daemons)"
 	}
 	return daemonList(daemons, "was", "were") + " lost (stopped, crashed or unreachable)"
-}
-
-// split divides members by whether the other list has them.
-func split(members, other []string) (missing, common []string) {
-	for _, m := range members {
-		if slices.Contains(other, m) {
-			common = append(common, m)
-		} else {
-			missing = append(missing, m)
-		}
-	}
-	return missing, common
 }
 
 // daemonsOf returns the daemons of private groups ("#name#daemon"), sorted and without duplicates.

@@ -70,13 +70,11 @@ func (n *narrator) remember(ev client.Event) {
 	}
 }
 
-// describe returns the text for an event, without regard to earlier ones. me is the session's private group.
+// describe returns the text for an event other than a view. me is the session's private group.
 func describe(ev client.Event, me string) string {
 	switch ev := ev.(type) {
 	case *client.Message:
 		return describeMessage(ev)
-	case *client.View:
-		return summary(ev, me, nil) + origin(ev, me)
 	case *client.Transition:
 		return fmt.Sprintf("%s: members are unreachable; until the next view, Safe counts only for the reachable members (id %v)",
 			termsafe.Name(ev.Group), ev.ID)

@@ -66,7 +66,7 @@ func TestDescribe(t *testing.T) {
 		{"no other daemon", &client.Peers{}, "no other daemon is available if this one stops"},
 	}
 	for _, tt := range tests {
-		if got := describe(tt.ev, me); got != tt.want {
+		if got := (&narrator{me: me}).tell(tt.ev); got != tt.want {
 			t.Errorf("%s:\n got %q\nwant %q", tt.name, got, tt.want)
 		}
 	}
