@@ -33,8 +33,8 @@ type Options struct {
 	// Restart is how long a crashed daemon stays away. Zero means 10s. After a kill by the user, it stays away until
 	// the user starts it.
 	Restart time.Duration
-	// In has the user's steps, one on each line; see help. Its end does not end the run. Nil: no steps. Run does not
-	// wait for a read that is under way.
+	// In has the user's steps, one on each line; see help. Its end does not end the run. Run does not wait for a read
+	// that is under way.
 	In io.Reader
 	// Screen is the terminal that In and the output belong to. Then In has single keys. Nil: none.
 	Screen Screen
@@ -70,12 +70,10 @@ func Run(ctx context.Context, o Options, out io.Writer) error {
 	}
 	wg.Go(func() { c.renew(ctx, p) })
 	ms := company()
-	if o.In != nil {
-		steps := make(chan string, 16) // so that "quit" does not wait for a step
-		go read(ctx, o.In, steps, p)
-		g := &playground{c: c, ms: ms, p: p, join: join, done: map[string]bool{}, pause: o.Pause}
-		wg.Go(func() { g.play(ctx, steps) })
-	}
+	steps := make(chan string, 16) // so that "quit" does not wait for a step
+	go read(ctx, o.In, steps, p)
+	g := &playground{c: c, ms: ms, p: p, join: join, done: map[string]bool{}, pause: o.Pause}
+	wg.Go(func() { g.play(ctx, steps) })
 	if o.Screen != nil {
 		p.ask("")
 		context.AfterFunc(ctx, o.Screen.Close)

@@ -29,62 +29,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// The main purpose, as the README promises it: three daemons form a ring, the talkers' messages have one order, and a
-// program from outside joins. Nothing keeps running.
-func TestRun(t *testing.T) {
-	port := testport.Reserve(t)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	s := &stage{t: t, done: make(chan error, 1)}
-	o := Options{RuntimeDir: testcluster.ShortDir(t), Port: port, Pause: 20 * time.Millisecond}
-	go func() { s.done <- Run(ctx, o, &s.heard) }()
-
-	const firstDaemon = `programs use +127\.0\.0\.1:(\d+)`
-	s.see(0, firstDaemon)
-	at := regexp.MustCompile(firstDaemon).FindStringSubmatch(s.heard.String())[1]
-	if at != strconv.Itoa(port) {
-		t.Errorf("the first daemon serves port %s, want the one asked for, %d", at, port)
-	}
-	dial, stop := context.WithTimeout(ctx, time.Minute)
-	defer stop()
-	c, err := client.Dial(dial, at+"@localhost", client.WithName("guest"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := c.Join(dial, Group); err != nil {
-		t.Fatal(err)
-	}
-	heard := 0
-	for heard < 5 {
-		ev, err := c.Next(dial)
-		if err != nil {
-			t.Fatalf("the guest heard %d lines: %v", heard, err)
-		}
-		if _, ok := ev.(*client.Message); ok {
-			heard++
-		}
-	}
-	if err := c.Close(); err != nil {
-		t.Error(err)
-	}
-	cancel()
-	if err := <-s.done; err != nil {
-		t.Error(err)
-	}
-	text := s.heard.String()
-	for _, want := range []string{"/#token=", "ada ben cem  new view: ", "guest@a", "ada ben cem  ada: "} {
-		if !strings.Contains(text, want) {
-			t.Errorf("the output does not have %q:\n%s", want, text)
-		}
-	}
-	if strings.Contains(text, "DIFFERENT") {
-		t.Errorf("members differ:\n%s", text)
-	}
-}
-
 // stage runs dev with steps from a pipe, and waits for its output.
 type stage struct {
 	t     *testing.T
+	port  int // of the first daemon
 	steps *io.PipeWriter
 	heard testtext.Buffer
 	done  chan error
@@ -93,9 +41,9 @@ type stage struct {
 // open3 runs dev with a screen, or without one if it is nil.
 func open3(t *testing.T, screen Screen) *stage {
 	in, steps := io.Pipe()
-	s := &stage{t: t, steps: steps, done: make(chan error, 1)}
+	s := &stage{t: t, port: testport.Reserve(t), steps: steps, done: make(chan error, 1)}
 	o := Options{
-		RuntimeDir: testcluster.ShortDir(t), Port: testport.Reserve(t), Pause: 20 * time.Millisecond,
+		RuntimeDir: testcluster.ShortDir(t), Port: s.port, Pause: 20 * time.Millisecond,
 		Restart: time.Hour, In: in, Screen: screen,
 	}
 	go func() { s.done <- Run(t.Context(), o, &s.heard) }()
@@ -172,14 +120,17 @@ func TestSteps(t *testing.T) {
 			`ada     cem  2 of 3 daemons: .*`,
 			`             ben hears nothing. Its view is still: ada@a, ben@b, cem@c`,
 			`Next: start b`}},
-		{"start b", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: in another terminal: .* join .* demo`}},
+		{"start b", []string{
+			`ada ben cem  3 of 3 daemons: .*`, `Next: in another terminal: .* join .* demo`,
+			`ada ben cem  \w+: We have said \d\d+ lines.*`}},
 		{"kill a", []string{`Next: start a`}},
 		{"start a", []string{`Next: kill a, then the others\. .*`}},
 		{"kill a", []string{`Next: kill b`}},
 		{"kill b", []string{`Next: kill c`}},
 		{"kill c", []string{`             No daemon runs\..*`, `Next: start a`}},
-		{"start a", []string{`ada ben cem  1 of 3 daemons: no quorum\..*`, `Next: start b`}},
-		{"start b", []string{`ada ben cem  2 of 3 daemons: a quorum\..*`, `Next: start c`}},
+		{"start a", []string{
+			`ada ben cem  1 of 3 daemons: no quorum\..*`, `Next: start b`, `ada ben cem  \w+: No quorum here.*`}},
+		{"start b", []string{`ada ben cem  2 of 3 daemons: a quorum\. .* at \d\d+\.`, `Next: start c`}},
 		{"start c", []string{`ada ben cem  3 of 3 daemons: .*`, `Next: what you like\. quit ends the demo`}},
 		{"heal", []string{`the network has no cut; try: cut c`}},
 		{"dance", []string{`unknown step "dance".*`}},
@@ -190,11 +141,13 @@ func TestSteps(t *testing.T) {
 	s.end()
 }
 
-// TestGuest: the demo notices a program of the user, and suggests to kill its daemon. The program moves on, with the
-// addresses that the demo prints for it.
+// TestGuest: a program of the user joins and hears the conversation. The demo notices it, and suggests to kill its
+// daemon. The program moves on, with the addresses that the demo prints for it.
 func TestGuest(t *testing.T) {
 	t.Parallel()
 	s := open3(t, nil)
+	s.see(0, `programs use +127\.0\.0\.1:`+strconv.Itoa(s.port)+",")
+	s.see(0, `ada ben cem  new view: (.*\n)*?ada ben cem  ada: `)
 	at := s.see(0, `Next: kill c\n`)
 	m := regexp.MustCompile(`join -u dan -s (\S+) demo`).FindStringSubmatch(s.heard.String())
 	r, err := client.Roam(t.Context(), strings.Split(m[1], ","), client.WithName("dan"))
@@ -203,6 +156,15 @@ func TestGuest(t *testing.T) {
 	}
 	if err := r.Join(t.Context(), Group); err != nil {
 		t.Fatal(err)
+	}
+	for ctx, heard := testwait.Context(t), 0; heard < 5; {
+		ev, err := r.Next(ctx)
+		if err != nil {
+			t.Fatalf("the guest heard %d lines: %v", heard, err)
+		}
+		if _, ok := ev.(*client.Message); ok {
+			heard++
+		}
 	}
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -217,23 +179,6 @@ func TestGuest(t *testing.T) {
 		t.Error(err)
 	}
 	wg.Wait()
-	s.end()
-}
-
-// TestAllDie: the demo waits while no daemon runs. The conversation continues with the first daemon that returns, and
-// the shared count with the second.
-func TestAllDie(t *testing.T) {
-	t.Parallel()
-	s := open3(t, nil)
-	at := s.see(0, `We have said \d\d lines`)
-	for _, name := range names {
-		s.say("kill " + name)
-	}
-	at = s.see(at, `No daemon runs`)
-	s.say("start b")
-	at = s.see(at, `ada ben cem  1 of 3 daemons: no quorum(.*\n)*?ada ben cem  (ada|ben|cem): No quorum here`)
-	s.say("start a")
-	s.see(at, `ada ben cem  2 of 3 daemons: a quorum. .* at \d\d+\.`)
 	s.end()
 }
 

@@ -21,18 +21,12 @@ import (
 
 // start starts three daemons. The system chooses the ports, so a second dev can run at the same time.
 func start(o Options) (*cluster, error) {
-	var last error
-	for range 5 { // a port that was free may be taken a moment later
+	for try := 1; ; try++ { // a port that was free may be taken a moment later
 		c, err := tryStart(o)
-		if err == nil {
-			return c, nil
+		if try == 5 || !errors.Is(err, host.ErrBind) {
+			return c, err
 		}
-		if !errors.Is(err, host.ErrBind) {
-			return nil, err
-		}
-		last = err
 	}
-	return nil, last
 }
 
 func tryStart(o Options) (*cluster, error) {

@@ -234,24 +234,6 @@ func TestNames(t *testing.T) {
 	}
 }
 
-// TestListPages: a long list is complete.
-func TestListPages(t *testing.T) {
-	f := newFake(t)
-	s := NewSession(f, cli.Options{})
-	for i := range 50 {
-		r := Name("", "m/"+strings.Repeat("k", i+1))
-		r.Do, r.Value = datajson.DoPut, []byte("1")
-		if _, err := s.Ask(t.Context(), r); err != nil {
-			t.Fatal(err)
-		}
-	}
-	f.most = 500
-	var out bytes.Buffer
-	if n, err := s.List(t.Context(), "", "m", "", Output{Writer: &out}); err != nil || n != 50 || strings.Count(out.String(), "\n") != 51 {
-		t.Errorf("%v\n%s", err, &out)
-	}
-}
-
 // TestUnanswered: without an answer, a change may be done, and a read has failed.
 func TestUnanswered(t *testing.T) {
 	f := newFake(t)

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 
@@ -38,6 +37,7 @@ func putAll(t *testing.T, f *fake, value int) {
 	}
 }
 
+// A list of several pages is complete, and shows one moment.
 func TestListIsOfOneMoment(t *testing.T) {
 	f := newFake(t)
 	f.most = 300
@@ -71,27 +71,5 @@ func TestListAtOlderDaemon(t *testing.T) {
 	_, err = s.List(t.Context(), "main", "m", "", Output{Writer: &out})
 	if !strings.Contains(fmt.Sprint(err), "upgrade the daemons") || out.Len() > 0 {
 		t.Errorf("several pages: %v, %q", err, out.String())
-	}
-}
-
-// BenchmarkList has the work of the daemon and of the command for 100,000 keys.
-func BenchmarkList(b *testing.B) {
-	f := newFake(b)
-	f.most = 1 << 20
-	s := NewSession(f, cli.Options{})
-	for i := range 100 {
-		r := datajson.Request{Do: datajson.DoTransact}
-		for k := range 1000 {
-			value := fmt.Appendf(nil, `{"Name":"%070d","Port":%d}`, i, k)
-			r.Then = append(r.Then, datajson.Step{Do: datajson.DoPut, Map: "m", Key: fmt.Sprint(i, "-", k), Value: value})
-		}
-		if _, err := s.Ask(b.Context(), r); err != nil {
-			b.Fatal(err)
-		}
-	}
-	for b.Loop() {
-		if n, err := s.List(b.Context(), "main", "m", "", Output{Writer: io.Discard}); n != 100_000 {
-			b.Fatal(n, err)
-		}
 	}
 }

@@ -4,11 +4,9 @@ package kv
 
 import (
 	"bytes"
-	"context"
 	"strings"
 	"testing"
 
-	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/proto/datajson"
 )
@@ -74,38 +72,25 @@ func TestTransact(t *testing.T) {
 	}
 }
 
-// rival writes a value again between the reads of a transaction and its changes.
-type rival struct {
-	*fake
-	put    string // the value
-	writes int    // that are left
-}
-
-func (r *rival) Multicast(ctx context.Context, service client.Service, kind int16, body []byte, groups ...string) error {
-	if q, _ := datajson.ParseRequest(body); q.Do == datajson.DoTransact && r.writes > 0 {
-		r.writes--
-		for _, value := range []string{"2", r.put} {
-			w := Name("", "jobs/7")
-			w.Do, w.Value = datajson.DoPut, []byte(value)
-			if err := r.fake.Multicast(ctx, service, kind, w.Encode(), groups...); err != nil {
-				return err
-			}
-			r.answers = nil
-		}
-	}
-	return r.fake.Multicast(ctx, service, kind, body, groups...)
-}
-
 // A condition about a value holds, however often another program writes this value.
 func TestTransactRace(t *testing.T) {
 	for put, want := range map[string]int{"1": 0, "3": cli.ExitConflict} {
-		r := &rival{newFake(t), put, 3}
-		s := NewSession(r, cli.Options{})
-		first := Name("", "jobs/7")
-		first.Do, first.Value = datajson.DoPut, []byte("1")
-		if _, err := s.Ask(t.Context(), first); err != nil {
-			t.Fatal(err)
+		f, rivals := newFake(t), 3
+		write := func(value string) {
+			r := datajson.Request{Do: datajson.DoPut, Map: "jobs", Key: "7", Value: []byte(value)}
+			if _, err := NewSession(f, cli.Options{}).Ask(t.Context(), r); err != nil {
+				t.Fatal(err)
+			}
 		}
+		write("1")
+		s := NewSession(intercepted{f, func(request []byte) []byte {
+			if q, _ := datajson.ParseRequest(request); q.Do == datajson.DoTransact && rivals > 0 {
+				rivals-- // another program writes between the reads of the transaction and its changes
+				write("2")
+				write(put)
+			}
+			return request
+		}}, cli.Options{})
 		x, err := ParseTransaction("main", []string{"if jobs/7 = 1", "put jobs/7 done"})
 		if err == nil {
 			err = s.Transact(t.Context(), x, Output{})
