@@ -15,14 +15,6 @@ import (
 	"evensong/internal/cli/monitor"
 )
 
-// adminCommands are the commands that use the admin API of daemons.
-func adminCommands() []*cobra.Command {
-	return []*cobra.Command{
-		newStatusCommand(), newMembersCommand(), newGroupsCommand(), newEventsCommand(), newExplainCommand(), newDoctorCommand(),
-		newSetCommand(), newDrainCommand(), newMonitorCommand(), newCompletionCommand(),
-	}
-}
-
 // These variables replace --admin, --admin-token-file and --runtime-dir. The last one also applies to daemons.
 const (
 	envRuntimeDir = admin.EnvDir

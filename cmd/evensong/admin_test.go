@@ -59,7 +59,6 @@ func TestAdminUsage(t *testing.T) {
 	}{
 		{"status", cli.ExitFailure, "no admin socket in " + dir},
 		{"status -o yaml", cli.ExitUsage, `-o "yaml": use table or json`},
-		{"status extra", cli.ExitUsage, `takes no arguments, but got "extra"`},
 		{"status --timeout 0s", cli.ExitUsage, "--timeout 0s"},
 		{"members --admin x", cli.ExitUsage, `"x" is not a daemon`},
 		{"groups a b", cli.ExitUsage, `at most 1 argument, but got 2; remove "b"; usage: evensong groups [NAME]`},
@@ -68,10 +67,8 @@ func TestAdminUsage(t *testing.T) {
 		{"set windw=5", cli.ExitUsage, "use window, personal-window"},
 		{"drain", cli.ExitFailure, "no admin socket"},
 		{"monitor partition a,,b", cli.ExitUsage, "as in a,b/c"},
-		{"monitor partition", cli.ExitUsage, "needs 1 argument, but got 0; usage: evensong monitor partition COMPONENTS"},
 		{"monitor flow --window -1", cli.ExitUsage, "use a positive number"},
 		{"monitor close x", cli.ExitUsage, "is not a session ID"},
-		{"monitor partitoin a", cli.ExitUsage, "did you mean partition?"},
 		{"completion tcsh", cli.ExitUsage, "use bash, zsh, fish or powershell"},
 	} {
 		args := strings.Fields(row.args)

@@ -231,9 +231,6 @@ Exit status: 0 equal, 1 different, 3 one of the files is not usable.`,
 				if err == nil && f.resolve {
 					c, err = resolveConfig(cmd.Context(), c)
 				}
-				if problems, ok := errors.AsType[config.Problems](err); ok {
-					return cli.Exit(cli.ExitConfig, problems)
-				}
 				if err != nil {
 					return cli.Exit(cli.ExitConfig, err)
 				}

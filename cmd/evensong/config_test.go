@@ -5,7 +5,6 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"errors"
 	"log/slog"
 	"os"
 	"strings"
@@ -58,24 +57,13 @@ func TestConfigCommand(t *testing.T) {
 		{"diff good.conf bad.conf", 3, nil},
 	} {
 		t.Run(row.args, func(t *testing.T) {
-			cmd := newConfigCommand()
-			var out bytes.Buffer
-			cmd.SetOut(&out)
-			cmd.SetErr(&bytes.Buffer{})
-			cmd.SetArgs(strings.Fields(row.args))
-			err := cmd.Execute()
-			status := 0
-			if failure, ok := errors.AsType[*cli.ExitError](err); ok {
-				status = failure.ExitCode()
-			} else if err != nil {
-				t.Errorf("error without a status: %v", err)
-			}
+			status, out, stderr := evensong(strings.Fields("config " + row.args)...)
 			if status != row.status {
-				t.Errorf("status %d, want %d: %v", status, row.status, err)
+				t.Errorf("status %d, want %d: %s", status, row.status, stderr)
 			}
 			for _, want := range row.want {
-				if !strings.Contains(out.String(), want) {
-					t.Errorf("no %q in:\n%s", want, out.String())
+				if !strings.Contains(out, want) {
+					t.Errorf("no %q in:\n%s", want, out)
 				}
 			}
 		})

@@ -25,7 +25,6 @@ const pauseVariable = "EVENSONG_DEV_PAUSE"
 // newDevCommand is "evensong dev".
 func newDevCommand() *cobra.Command {
 	var o dev.Options
-	var seconds time.Duration
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run three daemons in one process, to try Evensong",
@@ -52,8 +51,7 @@ is in a temporary directory, and is deleted when the demo exits.`,
 			}
 			ctx, stop := interruptible(cmd)
 			defer stop()
-			surviveClosedPipes() // "evensong dev | head" ends in order, too, and removes its sockets
-			o.For = seconds
+			surviveClosedPipes()                    // "evensong dev | head" ends in order, too, and removes its sockets
 			o.RuntimeDir = os.Getenv(envRuntimeDir) // the directory of the commands
 			o.Color = colorful(cmd.OutOrStdout())
 			if exe, err := os.Executable(); err == nil {
@@ -86,7 +84,7 @@ is in a temporary directory, and is deleted when the demo exits.`,
 			return err
 		},
 	}
-	cmd.Flags().DurationVar(&seconds, "for", 0, "stop after this `DURATION` (default: run until Ctrl-C)")
+	cmd.Flags().DurationVar(&o.For, "for", 0, "stop after this `DURATION` (default: run until Ctrl-C)")
 	cmd.Flags().IntVar(&o.Port, "port", 0, "TCP `PORT` of the first daemon (default: 4803, or a free port if 4803 is taken)")
 	useCustomBounds(cmd, "port")
 	return cmd

@@ -127,9 +127,15 @@ at any daemon. With --etcd-listen, the daemons also serve etcd's API v3 to etcdc
 	}
 	root.SetFlagErrorFunc(flagMistake)
 	root.SetHelpCommand(newHelpCommand())
-	root.AddCommand(newDevCommand(), newServeCommand(), newUserCommand(), newConfigCommand(), newSimCommand(), newVersionCommand(), newManCommand())
-	root.AddCommand(adminCommands()...)
-	root.AddCommand(toolCommands()...)
+	root.AddCommand(
+		newDevCommand(), newServeCommand(false), newConfigCommand(),
+		newJoinCommand(), newSubCommand(), newPubCommand(), newUserCommand(),
+		newKVCommand(), newDataCommand(), newLockCommand(), newElectCommand(), newLocksCommand(),
+		newStatusCommand(), newMembersCommand(), newGroupsCommand(), newEventsCommand(), newExplainCommand(),
+		newDoctorCommand(), newSetCommand(), newDrainCommand(), newMonitorCommand(),
+		newBenchCommand(), newFloodCommand(), newSimCommand(),
+		newCompletionCommand(), newVersionCommand(), newManCommand(),
+	)
 	root.Flags().BoolP("version", "v", false, "show the version")
 	root.PersistentFlags().BoolP("help", "h", false, "show this help")
 	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _ = writeHelp(cmd.OutOrStdout(), cmd) })

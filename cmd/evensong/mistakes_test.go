@@ -241,15 +241,6 @@ func TestRuntimeDirTold(t *testing.T) {
 	}
 }
 
-// TestRuntimeDirVariable: commands look where daemons with the same environment put their sockets.
-func TestRuntimeDirVariable(t *testing.T) {
-	dir := t.TempDir()
-	t.Setenv(envRuntimeDir, dir)
-	if _, _, stderr := evensong("status"); !strings.Contains(stderr, "no admin socket in "+dir) {
-		t.Errorf("status: %s", stderr)
-	}
-}
-
 // TestSpreadMistyped: under the name spread, too, no library speaks to the user.
 func TestSpreadMistyped(t *testing.T) {
 	for args, want := range map[string]string{

@@ -26,25 +26,23 @@ const (
 )
 
 // zeroIsFine lets flags be zero.
-func zeroIsFine(cmd *cobra.Command, names ...string) { setBounds(cmd, fromZero, names) }
+func zeroIsFine(cmd *cobra.Command, names ...string) { annotate(cmd, boundsKey, fromZero, names...) }
 
 // useCustomBounds leaves flags to their command.
-func useCustomBounds(cmd *cobra.Command, names ...string) { setBounds(cmd, customBounds, names) }
+func useCustomBounds(cmd *cobra.Command, names ...string) {
+	annotate(cmd, boundsKey, customBounds, names...)
+}
 
-func setBounds(cmd *cobra.Command, bounds string, names []string) {
+func annotate(cmd *cobra.Command, key, value string, names ...string) {
 	for _, name := range names {
-		if err := cmd.Flags().SetAnnotation(name, boundsKey, []string{bounds}); err != nil {
+		if err := cmd.Flags().SetAnnotation(name, key, []string{value}); err != nil {
 			panic(err) // the flag is bound a few lines above
 		}
 	}
 }
 
 // example has a suggested value for a flag with a mistake; otherwise the default is suggested.
-func example(cmd *cobra.Command, name, value string) {
-	if err := cmd.Flags().SetAnnotation(name, exampleKey, []string{value}); err != nil {
-		panic(err)
-	}
-}
+func example(cmd *cobra.Command, name, value string) { annotate(cmd, exampleKey, value, name) }
 
 // checkFlags refuses flags that exclude each other, and values of the right type that are out of range.
 func checkFlags(cmd *cobra.Command) (err error) {
@@ -66,10 +64,7 @@ func checkFlags(cmd *cobra.Command) (err error) {
 
 // checkNumber refuses a number or duration that is too small.
 func checkNumber(f *pflag.Flag) error {
-	bounds := ""
-	if a := f.Annotations[boundsKey]; a != nil {
-		bounds = a[0]
-	}
+	bounds := strings.Join(f.Annotations[boundsKey], "")
 	var sign int // of the value
 	want := "use at least 1"
 	switch f.Value.Type() {

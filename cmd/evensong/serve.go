@@ -28,11 +28,9 @@ import (
 	"evensong/internal/shared/errno"
 )
 
-// newServeCommand is "evensong serve": one daemon, in the foreground.
-func newServeCommand() *cobra.Command { return serveCommand(false) }
-
-// serveCommand is newServeCommand. needsFile refuses to start a daemon alone because no file was found.
-func serveCommand(needsFile bool) *cobra.Command {
+// newServeCommand is "evensong serve": one daemon, in the foreground. needsFile refuses to start a daemon alone because
+// no file was found.
+func newServeCommand(needsFile bool) *cobra.Command {
 	var path string
 	cmd := &cobra.Command{
 		Use:   "serve",
@@ -92,7 +90,7 @@ func runSpread(args []string, stderr io.Writer) int {
 	if record == "y" {
 		fmt.Fprintln(stderr, "spread: ignoring -l y: the log always has connects, disconnects and changes of membership")
 	}
-	cmd := serveCommand(true)
+	cmd := newServeCommand(true)
 	var flags []string
 	if name != "" {
 		flags = append(flags, "--name", name)

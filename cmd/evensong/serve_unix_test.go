@@ -35,7 +35,7 @@ func serveInside(t *testing.T, log io.Writer, args ...string) (cancel func(), en
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() {
-		cmd := newServeCommand()
+		cmd := newServeCommand(false)
 		cmd.SetArgs(append(args, "--bind", bind, "--listen", "127.0.0.1:0"))
 		cmd.SilenceErrors, cmd.SilenceUsage = true, true
 		cmd.SetErr(log)

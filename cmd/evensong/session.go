@@ -246,11 +246,3 @@ func groupArgs(n int) cobra.PositionalArgs {
 		return nil
 	}
 }
-
-// toolCommands returns the commands that connect to daemons as clients.
-func toolCommands() []*cobra.Command {
-	return []*cobra.Command{
-		newPubCommand(), newSubCommand(), newJoinCommand(), newFloodCommand(), newBenchCommand(), newKVCommand(),
-		newLockCommand(), newElectCommand(), newLocksCommand(), newDataCommand(),
-	}
-}

@@ -20,9 +20,6 @@ import (
 	"evensong/internal/sim"
 )
 
-// errViolation ends the command after a violated guarantee; the report has the details.
-var errViolation = errors.New("a guarantee was violated")
-
 // newSimCommand is "evensong sim": clusters in virtual time, from seeds.
 func newSimCommand() *cobra.Command {
 	b := sim.Batch{Seed: 1, Schedules: 100, Workers: runtime.GOMAXPROCS(0)}
@@ -117,7 +114,7 @@ func runSim(ctx context.Context, cmd *cobra.Command, b sim.Batch, output, histor
 		return err
 	}
 	if len(s.Failures) > 0 {
-		return fmt.Errorf("%w in %d of %d schedules", errViolation, len(s.Failures), s.Schedules)
+		return fmt.Errorf("a guarantee was violated in %d of %d schedules", len(s.Failures), s.Schedules)
 	}
 	return nil
 }

@@ -88,12 +88,3 @@ func TestToolCompletion(t *testing.T) {
 		}
 	}
 }
-
-// TestExamples: the help of every command has an example that begins like the command itself.
-func TestExamples(t *testing.T) {
-	for _, c := range toolCommands() {
-		if !strings.Contains(c.Example, "evensong "+c.Name()) {
-			t.Errorf("evensong %s: no example in its help", c.Name())
-		}
-	}
-}

@@ -4,7 +4,6 @@ package main
 
 import (
 	"crypto/tls"
-	"errors"
 	"os"
 	"os/exec"
 	"slices"
@@ -93,14 +92,8 @@ func TestTLSFlags(t *testing.T) {
 		cmd := exec.CommandContext(testwait.Context(t), program, args...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), row.env...)
 		out, err := cmd.CombinedOutput()
-		status := 0
-		if exit, ok := errors.AsType[*exec.ExitError](err); ok {
-			status = exit.ExitCode()
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		if status != row.status || !strings.Contains(string(out), row.want) {
-			t.Errorf("%s: status %d, want %d with %q:\n%s", row.command, status, row.status, row.want, out)
+		if cmd.ProcessState.ExitCode() != row.status || !strings.Contains(string(out), row.want) {
+			t.Errorf("%s: %v, want status %d with %q:\n%s", row.command, err, row.status, row.want, out)
 		}
 	}
 }

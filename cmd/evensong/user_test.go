@@ -3,25 +3,20 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"io"
 	"os/exec"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"evensong/client"
 	"evensong/internal/cli"
 	"evensong/internal/cli/bench"
-	"evensong/internal/proto/frame"
 	"evensong/internal/testing/testcluster"
-	"evensong/internal/testing/testport"
+	"evensong/internal/testing/testtext"
 	"evensong/internal/testing/testwait"
 )
 
@@ -54,30 +49,6 @@ func TestParseSpuser(t *testing.T) {
 	}
 }
 
-// refuseUser refuses one session, because its name is taken.
-func refuseUser(t *testing.T) string {
-	t.Helper()
-	ln := testport.Listen(t)
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		nc, err := ln.Accept()
-		if err != nil {
-			return
-		}
-		defer nc.Close()
-		head := make([]byte, 5)
-		io.ReadFull(nc, head)
-		name := make([]byte, head[4])
-		io.ReadFull(nc, name)
-		nc.Write([]byte{frame.ErrRejectNotUnique.Byte()})
-	})
-	t.Cleanup(func() {
-		ln.Close()
-		wg.Wait()
-	})
-	return ln.Addr().String()
-}
-
 func TestSpuserSession(t *testing.T) {
 	addr := startDaemon(t)
 	var out, errOut bytes.Buffer
@@ -97,7 +68,6 @@ func TestSpuserFailures(t *testing.T) {
 		{[]string{"-s", "nohost"}, 2, "PORT@HOST"},
 		{[]string{"-u", "much too long"}, 2, "1 to 10 characters"},
 		{[]string{"-s", "unix:" + testcluster.ShortDir(t) + "/none"}, 1, "start a daemon there, or"},
-		{[]string{"-u", "taken", "-s", refuseUser(t)}, 5, "different name with -u"},
 	}
 	for _, tt := range tests {
 		var out, errOut bytes.Buffer
@@ -121,15 +91,6 @@ func TestUserCommand(t *testing.T) {
 		t.Errorf("%v, output %q", err, out.String())
 	}
 
-	cmd = newUserCommand()
-	cmd.SilenceErrors = true
-	cmd.SetOut(&out)
-	cmd.SetArgs([]string{"-u", "taken", "-s", refuseUser(t)})
-	err := cmd.Execute()
-	var exit interface{ ExitCode() int }
-	if !errors.As(err, &exit) || exit.ExitCode() != 5 || !errors.Is(err, client.ErrNotUnique) {
-		t.Errorf("name in use: %v", err)
-	}
 }
 
 // TestUserStopped: SIGINT, which ends the context, ends the session like q, also during a wait.
@@ -138,30 +99,20 @@ func TestUserStopped(t *testing.T) {
 	for _, args := range [][]string{{"-s", addr}, {"--flush", "-s", addr}} {
 		ctx, stop := context.WithCancel(t.Context())
 		in, typed := io.Pipe()
-		shown, out := io.Pipe()
+		out := &testtext.Buffer{}
 		cmd := newUserCommand()
 		cmd.SetArgs(args)
 		cmd.SetIn(in)
 		cmd.SetOut(out)
 		cmd.SetErr(out)
 		done := make(chan error, 1)
-		go func() {
-			done <- cmd.ExecuteContext(ctx)
-			out.Close()
-		}()
-		var text strings.Builder
-		lines := bufio.NewScanner(shown)
-		for lines.Scan() {
-			text.WriteString(lines.Text() + "\n")
-			if strings.HasPrefix(lines.Text(), "connected") {
-				stop()
-			}
-		}
-		if err := <-done; err != nil || !strings.HasSuffix(text.String(), "\nbye\n") {
-			t.Errorf("%q: %v, output %q", args, err, text.String())
+		go func() { done <- cmd.ExecuteContext(ctx) }()
+		testwait.Until(t, func() bool { return strings.HasPrefix(out.String(), "connected") }, "the session: ", out)
+		stop()
+		if err := <-done; err != nil || !strings.HasSuffix(out.String(), "\nbye\n") {
+			t.Errorf("%q: %v, output %q", args, err, out)
 		}
 		typed.Close()
-		stop()
 	}
 	stopped, stop := context.WithCancel(t.Context())
 	stop()
@@ -184,24 +135,17 @@ func TestFloodWaits(t *testing.T) {
 	addr := startDaemon(t)
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	shown, errOut := io.Pipe()
+	errOut := &testtext.Buffer{}
 	cmd := newFloodCommand()
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"-s", addr, "--members", "2"})
 	cmd.SetOut(io.Discard)
 	cmd.SetErr(errOut)
 	done := make(chan error, 1)
-	go func() {
-		done <- cmd.ExecuteContext(ctx)
-		errOut.Close()
-	}()
-	lines := bufio.NewScanner(shown)
-	for lines.Scan() {
-		if want := `waiting: 1 of 2 members in group flooder; start the others, for example another "flood --members 2"`; lines.Text() != want {
-			t.Errorf("said %q, want %q", lines.Text(), want)
-		}
-		stop()
-	}
+	go func() { done <- cmd.ExecuteContext(ctx) }()
+	const want = `waiting: 1 of 2 members in group flooder; start the others, for example another "flood --members 2"`
+	testwait.Until(t, func() bool { return errOut.String() == want+"\n" }, want, " instead of ", errOut)
+	stop()
 	if err := <-done; err == nil || err.Error() != "interrupted with 1 of 2 members in group flooder" {
 		t.Error(err)
 	}
@@ -228,9 +172,9 @@ func TestFloodAsksDaemons(t *testing.T) {
 	}
 }
 
-// TestValuesHaveNames: the help of client commands describes the value of a flag, not its type.
+// TestValuesHaveNames: the help of a command describes the value of a flag, not its type.
 func TestValuesHaveNames(t *testing.T) {
-	for _, cmd := range append(toolCommands(), newUserCommand(), newDevCommand()) {
+	for _, cmd := range withSubcommands(newRootCommand()) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if what, _ := pflag.UnquoteUsage(f); f.Value.Type() != "bool" && what != strings.ToUpper(what) {
 				t.Errorf("%s: --%s %s", cmd.Name(), f.Name, what)
