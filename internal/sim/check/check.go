@@ -113,7 +113,6 @@ type RuleReport struct {
 	Verdict     Verdict
 	Antecedents int64 // how often the rule's condition occurred
 	Violations  int64 // all found; at most maxViolationsPerRule of them are listed
-	Needs       string
 }
 
 // Counter is a named coverage count.
@@ -125,7 +124,6 @@ type Counter struct {
 // Report is the result of Check: every rule in the order of the guarantees, the violations in the same order, and
 // coverage counts.
 type Report struct {
-	Records    int
 	Rules      []RuleReport
 	Violations []Violation
 	Coverage   []Counter
@@ -176,12 +174,6 @@ const (
 	needQuietSessions
 	needVS
 )
-
-var needText = [...]string{
-	needNothing: "", needConfs: "daemon-level records", needTokens: "token records", needSessions: "session-level records",
-	needViews: "views in session-level records", needQuietSessions: "session-level records and a quiescent end",
-	needVS: "view-synchrony records",
-}
 
 // rule is one checker.
 type rule struct {
@@ -256,10 +248,10 @@ func RuleNames() []string {
 // short explanation of violations.
 func Check(h *History) *Report {
 	x := newIndex(h)
-	rep := &Report{Records: len(h.Records)}
+	rep := &Report{}
 	for i := range rules {
 		rl := &rules[i]
-		rr := RuleReport{Rule: rl.name, Title: rl.title, Needs: needText[rl.needs]}
+		rr := RuleReport{Rule: rl.name, Title: rl.title}
 		if !x.has(rl.needs) {
 			rr.Verdict = NotApplicable
 			rep.Rules = append(rep.Rules, rr)

@@ -282,33 +282,26 @@ func checkEVS11(x *index, s *sink) {
 	for i := range x.stays {
 		st := &x.stays[i]
 		done := map[int32]int32{} // sender -> length of the prefix known to be delivered
-		var cachedSender, cachedDone int32 = -1, 0
 		for ev, e := range x.deliveredIn(st) {
 			m := &x.msgs[e.msg]
 			if m.service < evs.FIFO || m.nth < 0 {
 				continue
 			}
-			if m.sender != cachedSender {
-				if cachedSender >= 0 {
-					done[cachedSender] = cachedDone
-				}
-				cachedSender, cachedDone = m.sender, done[m.sender]
-			}
 			if m.nth > 0 {
 				s.seen(1)
 			}
 			list := x.rings[st.ring].by[m.sender]
-			for cachedDone < m.nth {
-				before := &x.msgs[list[cachedDone]]
+			for ; done[m.sender] < m.nth; done[m.sender]++ {
+				earlier := list[done[m.sender]]
+				before := &x.msgs[earlier]
 				if pos := st.pos[before.ord]; pos == 0 || pos > ev+1 {
 					rec := int32(-1)
 					if pos > 0 {
 						rec = x.rec(st.proc, pos-1)
 					}
 					s.fail(x.window(before.send, m.send, e.rec, rec), "%s delivers %s without its sender's earlier %s",
-						x.name(st.proc), x.msgText(e.msg), x.msgText(list[cachedDone]))
+						x.name(st.proc), x.msgText(e.msg), x.msgText(earlier))
 				}
-				cachedDone++
 			}
 		}
 	}

@@ -14,9 +14,6 @@ func checkEVS13(x *index, s *sink) {
 			s.seen(1)
 		}
 	}
-	if x.fastOrder() {
-		return
-	}
 	g, evOf := x.orderGraph()
 	c := g.cycle()
 	if c == nil {
@@ -28,77 +25,6 @@ func checkEVS13(x *index, s *sink) {
 		w = append(w, x.window(evOf(e), e.rec)...)
 	}
 	s.fail(w, "the orders of deliveries and configurations at different processes contradict each other (cycle of %d)", len(c))
-}
-
-// fastOrder decides almost every history without the graph, by four conditions. Every process delivers the ordered
-// messages of a ring in rising place. It sends after its deliveries. Each transitional configuration falls into one gap
-// of its ring's order for all processes that install it. The regular configurations form no cycle. Then place within
-// ring and order of rings are the function ord that the rule requires.
-func (x *index) fastOrder() bool {
-	type gap struct{ before, after int32 }
-	gaps := map[int32]gap{} // transitional configuration -> highest place before it, lowest after it
-	g := graph{nodes: len(x.confs)}
-	for i := range x.stays {
-		st := &x.stays[i]
-		if !st.increasing {
-			return false
-		}
-		if st.next >= 0 {
-			g.add(int(st.conf), int(st.next), x.rec(st.proc, st.end))
-		}
-		if st.tconf < 0 {
-			continue
-		}
-		gp, ok := gaps[st.tconf]
-		if !ok {
-			gp = gap{-1, int32(len(x.rings[st.ring].msgs))}
-		}
-		events := x.procs[st.proc].events
-		for ev := st.trans; ev > st.first; ev-- {
-			if e := &events[ev]; e.kind == evs.TraceDeliver && x.msgs[e.msg].causal() {
-				gp.before = max(gp.before, x.msgs[e.msg].ord)
-				break
-			}
-		}
-		for ev := st.trans; ev < st.end; ev++ {
-			if e := &events[ev]; e.kind == evs.TraceDeliver && x.msgs[e.msg].causal() {
-				gp.after = min(gp.after, x.msgs[e.msg].ord)
-				break
-			}
-		}
-		if gp.before >= gp.after {
-			return false
-		}
-		gaps[st.tconf] = gp
-	}
-	// The argument does not cover a delivery of a wrong ring, or a configuration out of turn.
-	for p := range x.procs {
-		cur, stays := int32(-1), 0
-		for _, e := range x.procs[p].events {
-			switch e.kind {
-			case evs.TraceConf:
-				c := &x.confs[e.conf]
-				if c.id.Kind == evs.Transitional {
-					if stays == 0 || x.stays[x.procs[p].stays[stays-1]].tconf != e.conf {
-						return false
-					}
-				} else {
-					stays++
-				}
-				cur = c.ring
-			case evs.TraceSend:
-				if m := &x.msgs[e.msg]; m.causal() && m.cause >= m.ord {
-					return false
-				}
-			case evs.TraceDeliver:
-				if x.msgs[e.msg].ring != cur {
-					return false
-				}
-			default:
-			}
-		}
-	}
-	return g.cycle() == nil
 }
 
 // orderGraph has a node per message ≥ Causal and per configuration, and an edge for each consecutive pair of them at
@@ -306,7 +232,8 @@ func checkEVS19(x *index, s *sink) {
 
 // checkEVS20: one process accepts a token once, and not after it has declared the token lost.
 func checkEVS20(x *index, s *sink) {
-	taken := make([]hops, len(x.rings))
+	type hop struct{ ring, number uint64 }
+	taken := map[hop]int32{}                                               // the record that has accepted the token
 	lost, last := make([]int32, len(x.rings)), make([]int32, len(x.rings)) // by ring: record plus one
 	for p := range x.procs {
 		clear(lost)
@@ -317,9 +244,10 @@ func checkEVS20(x *index, s *sink) {
 				s.seen(1)
 				r := x.confs[e.conf].ring
 				num := x.recs[e.rec].Number
-				if other := taken[r].swap(num, e.rec+1); other != 0 {
-					s.fail(x.window(other-1, e.rec), "token %d of ring %s is acted upon by %s and by %s", num, x.rings[r].id, x.recs[other-1].Proc, x.recs[e.rec].Proc)
+				if other, isTaken := taken[hop{uint64(r), num}]; isTaken {
+					s.fail(x.window(other, e.rec), "token %d of ring %s is acted upon by %s and by %s", num, x.rings[r].id, x.recs[other].Proc, x.recs[e.rec].Proc)
 				}
+				taken[hop{uint64(r), num}] = e.rec
 				if l := lost[r]; l != 0 {
 					s.fail(x.window(l-1, e.rec), "%s acts on the token of ring %s after it declared it lost", x.recs[e.rec].Proc, x.rings[r].id)
 				}
@@ -333,28 +261,4 @@ func checkEVS20(x *index, s *sink) {
 			}
 		}
 	}
-}
-
-// hops has the record that accepted each token of one ring. Tokens count up from one, so most are in a slice; a map has
-// higher numbers of unusual histories.
-type hops struct {
-	low  []int32
-	high map[uint64]int32
-}
-
-// swap records rec for token num and returns the previous record; zero: none.
-func (h *hops) swap(num uint64, rec int32) (old int32) {
-	const dense = 1 << 20
-	if num >= dense {
-		if h.high == nil {
-			h.high = map[uint64]int32{}
-		}
-		old, h.high[num] = h.high[num], rec
-		return old
-	}
-	for uint64(len(h.low)) <= num {
-		h.low = append(h.low, 0)
-	}
-	old, h.low[num] = h.low[num], rec
-	return old
 }

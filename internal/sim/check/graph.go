@@ -24,7 +24,11 @@ const maxCycleStarts = 256
 // cycle is a shortest cycle among those through the first maxCycleStarts suspicious nodes, as its edges in order; nil
 // if the graph is acyclic.
 func (g *graph) cycle() []edge {
-	start, out, in := g.adjacency()
+	out, in := make([][]int32, g.nodes), make([]int32, g.nodes) // the outgoing edges, and the number of incoming ones
+	for i, e := range g.edges {
+		out[e.from] = append(out[e.from], int32(i))
+		in[e.to]++
+	}
 	queue := make([]int32, 0, g.nodes)
 	for v := range g.nodes {
 		if in[v] == 0 {
@@ -33,7 +37,7 @@ func (g *graph) cycle() []edge {
 	}
 	for i := 0; i < len(queue); i++ {
 		v := queue[i]
-		for _, ei := range out[start[v]:start[v+1]] {
+		for _, ei := range out[v] {
 			w := g.edges[ei].to
 			if in[w]--; in[w] == 0 {
 				queue = append(queue, w)
@@ -61,7 +65,7 @@ func (g *graph) cycle() []edge {
 		found := int32(-1)
 		for i := 0; i < len(queue) && found < 0; i++ {
 			u := queue[i]
-			for _, ei := range out[start[u]:start[u+1]] {
+			for _, ei := range out[u] {
 				w := g.edges[ei].to
 				if int(w) == v {
 					found = ei
@@ -89,26 +93,6 @@ func (g *graph) cycle() []edge {
 	}
 	slices.Reverse(best)
 	return best
-}
-
-// adjacency returns the outgoing edges of all nodes in one array, and where each node's begin. It also returns the
-// number of incoming edges of each node. It is a counting sort.
-func (g *graph) adjacency() (start, out, in []int32) {
-	start, in = make([]int32, g.nodes+1), make([]int32, g.nodes)
-	for _, e := range g.edges {
-		start[e.from+1]++
-		in[e.to]++
-	}
-	for i := range g.nodes {
-		start[i+1] += start[i]
-	}
-	out = make([]int32, len(g.edges)) // indexes of edges
-	next := slices.Clone(start)
-	for i, e := range g.edges {
-		out[next[e.from]] = int32(i)
-		next[e.from]++
-	}
-	return start, out, in
 }
 
 // trim sets in to zero for the nodes that cannot reach a cycle, so that the search starts on cycles.

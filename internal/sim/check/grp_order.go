@@ -129,8 +129,7 @@ func (x *index) cycleWindow(c []edge) []evs.Trace {
 // At session level, two conditions hold for all levels. First, take a final network view v of g, and a message to g
 // that one session got before v and another after it. Either the first delivery was too early in the new configuration,
 // or the second was in the wrong configuration. Second, if a sender had installed v when it sent a message, this
-// message must come after v everywhere. Writers that know the daemon configuration of a delivery may set Conf on views
-// and messages; then the rule is checked directly.
+// message must come after v everywhere.
 func checkGRP14(x *index, s *sink) {
 	pre := make([]int32, len(x.cmsgs)) // record + 1 of a receipt before the present view
 	at := make([]int32, len(x.sessions))
@@ -181,32 +180,6 @@ func checkGRP14(x *index, s *sink) {
 		}
 		for _, in := range vv.installs {
 			at[x.inst[in].session] = 0
-		}
-	}
-	x.checkConfOfViews(s)
-}
-
-// checkConfOfViews checks GRP-14 directly, where records name the daemon configuration.
-func (x *index) checkConfOfViews(s *sink) {
-	for i := range x.sessions {
-		msg := map[evs.ConfID]int32{}
-		var last evs.ConfID
-		for _, e := range x.sessions[i].events {
-			t := &x.recs[e.rec]
-			if t.Conf.Kind != evs.Regular {
-				continue
-			}
-			switch e.kind {
-			case evs.TraceClientMsg:
-				if t.Conf != last {
-					msg[t.Conf], last = e.rec, t.Conf
-				}
-			case evs.TraceView:
-				if m, ok := msg[t.Conf]; ok && e.view >= 0 && x.views[e.view].network() {
-					s.fail(x.window(m, e.rec), "%s gets a message of %s before a group view of it", x.sname(int32(i)), t.Conf)
-				}
-			default:
-			}
 		}
 	}
 }

@@ -24,6 +24,7 @@ type index struct {
 	rings   []ring
 	ringOf  map[evs.RingID]int
 	msgs    []message
+	msgOf   map[placeKey]int32
 	stays   []stay
 	names   []string  // configured names of daemons, sorted
 	lives   [][]int   // by name: its incarnations in order of their start
@@ -68,20 +69,13 @@ type ring struct {
 	id    evs.RingID
 	msgs  []int32 // all messages sent or delivered, by (seq, index)
 	stays []int32
-	// bySeq finds the first message of a seq; the others of the packet are chained. Only a broken record has a position
-	// beyond the possible ones. These positions are in far, so that a huge number costs no memory.
-	bySeq []int32
-	far   map[uint64]int32
 	by    map[int32][]int32 // sender -> its messages in the order of sending
 }
 
 // message is one daemon-level message: a place in a ring's order.
 type message struct {
-	seq       uint64
-	ring      int32
+	placeKey
 	ord       int32 // place in ring.msgs
-	index     uint32
-	next      int32 // next message of the same packet, -1
 	send      int32 // first TraceSend, -1 if none
 	sendAt    int32 // its place in the sender's events
 	sender    int32 // by the send, else by the first delivery
@@ -107,7 +101,6 @@ type stay struct {
 	prev       int32   // previous stay; -1
 	pos        []int32 // by ord: 1 + event of the first delivery; 0 if not delivered
 	maxOrd     int32   // highest ord delivered of messages ≥ Causal; -1
-	increasing bool    // those were delivered in rising order
 	suspects   []int32 // rising: ords of messages ≥ Causal below maxOrd that were not delivered, or after a higher one
 }
 
@@ -120,6 +113,7 @@ func newIndex(h *History) *index {
 	x := &index{
 		h: h, recs: h.Records,
 		procOf: map[evs.ProcID]int{}, confOf: map[evs.ConfID]int{}, ringOf: map[evs.RingID]int{},
+		msgOf: map[placeKey]int32{},
 	}
 	x.readDaemons()
 	x.orderRings()
@@ -184,41 +178,25 @@ func (x *index) conf(id evs.ConfID) int {
 	return c
 }
 
+// placeKey identifies a place in a ring's order.
+type placeKey struct {
+	ring  int32
+	index uint32
+	seq   uint64
+}
+
 // messageAt finds or creates the message at a place of a ring.
 func (x *index) messageAt(r int32, seq uint64, idx uint32) int32 {
-	rg := &x.rings[r]
-	first := int32(-1)
-	if seq < uint64(4*len(x.recs)+1024) {
-		if seq >= uint64(len(rg.bySeq)) {
-			rg.bySeq = append(rg.bySeq, make([]int32, int(seq)+1-len(rg.bySeq))...)
-		}
-		first = rg.bySeq[seq] - 1
-	} else if m, ok := rg.far[seq]; ok {
-		first = m
-	}
-	last := int32(-1)
-	for m := first; m >= 0; m = x.msgs[m].next {
-		if x.msgs[m].index == idx {
-			return m
-		}
-		last = m
+	key := placeKey{r, idx, seq}
+	if m, ok := x.msgOf[key]; ok {
+		return m
 	}
 	m := int32(len(x.msgs))
+	x.msgOf[key] = m
 	x.msgs = append(x.msgs, message{
-		seq: seq, ring: r, index: idx, next: -1, send: -1, sendAt: -1, sender: -1, nth: -1, cause: -1, resent: -1, delivered: -1,
+		placeKey: key, send: -1, sendAt: -1, sender: -1, nth: -1, cause: -1, resent: -1, delivered: -1,
 	})
-	rg.msgs = append(rg.msgs, m)
-	switch {
-	case last >= 0:
-		x.msgs[last].next = m
-	case seq < uint64(len(rg.bySeq)):
-		rg.bySeq[seq] = m + 1
-	default:
-		if rg.far == nil {
-			rg.far = map[uint64]int32{}
-		}
-		rg.far[seq] = m
-	}
+	x.rings[r].msgs = append(x.rings[r].msgs, m)
 	return m
 }
 
@@ -298,16 +276,10 @@ func (x *index) readDaemons() {
 func (x *index) orderRings() {
 	for r := range x.rings {
 		rg := &x.rings[r]
-		less := func(a, b int32) int {
+		slices.SortFunc(rg.msgs, func(a, b int32) int {
 			ma, mb := &x.msgs[a], &x.msgs[b]
-			if c := cmp.Compare(ma.seq, mb.seq); c != 0 {
-				return c
-			}
-			return cmp.Compare(ma.index, mb.index)
-		}
-		if !slices.IsSortedFunc(rg.msgs, less) {
-			slices.SortFunc(rg.msgs, less)
-		}
+			return cmp.Or(cmp.Compare(ma.seq, mb.seq), cmp.Compare(ma.index, mb.index))
+		})
 		for ord, m := range rg.msgs {
 			x.msgs[m].ord = int32(ord)
 		}
@@ -347,7 +319,7 @@ func (x *index) cutStays() {
 				n := int32(len(x.stays))
 				x.stays = append(x.stays, stay{
 					proc: int32(p), ring: c.ring, first: int32(i), trans: -1, end: int32(len(pr.events)), conf: e.conf,
-					tconf: -1, next: -1, prev: cur, pos: make([]int32, len(x.rings[c.ring].msgs)), maxOrd: -1, increasing: true,
+					tconf: -1, next: -1, prev: cur, pos: make([]int32, len(x.rings[c.ring].msgs)), maxOrd: -1,
 				})
 				pr.stays = append(pr.stays, n)
 				x.rings[c.ring].stays = append(x.rings[c.ring].stays, n)
@@ -367,7 +339,6 @@ func (x *index) cutStays() {
 				st.pos[m.ord] = int32(i) + 1
 				if m.causal() {
 					if m.ord < st.maxOrd {
-						st.increasing = false
 						st.suspects = append(st.suspects, m.ord)
 					}
 					st.maxOrd = max(st.maxOrd, m.ord)

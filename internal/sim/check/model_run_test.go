@@ -3,19 +3,10 @@
 package check
 
 import (
-	"strings"
 	"testing"
 
 	"evensong/internal/testing/testseed"
 )
-
-func render(r *Report) string {
-	var b strings.Builder
-	if _, err := r.WriteTo(&b); err != nil {
-		return err.Error()
-	}
-	return b.String()
-}
 
 func TestCorrectHistoriesPass(t *testing.T) {
 	histories, untested := 0, map[string]int{}
@@ -24,7 +15,7 @@ func TestCorrectHistoriesPass(t *testing.T) {
 		h := modelHistory(seed, 2+int(seed%4), 1500)
 		r := Check(h)
 		if !r.OK() {
-			t.Fatalf("seed %d:\n%s", seed, render(r))
+			t.Fatalf("seed %d: %v", seed, r.Violations)
 		}
 		for _, u := range r.Untested() {
 			untested[u]++

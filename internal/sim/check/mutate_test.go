@@ -333,15 +333,15 @@ func TestGraphFindsShortCycle(t *testing.T) {
 func TestEmptyAndPartialHistories(t *testing.T) {
 	r := Check(&History{})
 	if !r.OK() || r.Rule("EVS-1").Verdict != NotApplicable || r.Rule("GRP-8").Verdict != NotApplicable {
-		t.Errorf("empty history:\n%s", render(r))
+		t.Errorf("empty history: %v", r.Rules)
 	}
 	r = Check(&History{Records: parseHistory(t, group)})
 	if r.Rule("EVS-13").Verdict != NotApplicable || r.Rule("GRP-1").Verdict != OK || r.Rule("GRP-10").Verdict != Untested || r.Rule("GRP-12").Verdict != NotApplicable {
-		t.Errorf("sessions only:\n%s", render(r))
+		t.Errorf("sessions only: %v", r.Rules)
 	}
 	r = Check(&History{Records: parseHistory(t, boot)})
 	if r.Rule("EVS-5").Verdict != OK || r.Rule("EVS-1").Verdict != Untested || r.Rule("EVS-20").Verdict != NotApplicable || r.Rule("GRP-1").Verdict != NotApplicable {
-		t.Errorf("daemons only:\n%s", render(r))
+		t.Errorf("daemons only: %v", r.Rules)
 	}
 	// The parts of a whole history, alone: each level passes separately.
 	h := modelHistory(3, 4, 1500)
@@ -349,7 +349,7 @@ func TestEmptyAndPartialHistories(t *testing.T) {
 		part := *h
 		part.Records = slices.DeleteFunc(slices.Clone(h.Records), func(t evs.Trace) bool { return (t.Kind >= evs.TraceConnect) != session })
 		if r := Check(&part); !r.OK() {
-			t.Errorf("session level %v alone:\n%s", session, render(r))
+			t.Errorf("session level %v alone: %v", session, r.Violations)
 		}
 	}
 }
@@ -382,6 +382,10 @@ func FuzzCheck(f *testing.F) {
 				return
 			}
 		}
-		_ = render(Check(h))
+		for _, v := range Check(h).Violations {
+			for i := range v.Window {
+				Describe(&v.Window[i])
+			}
+		}
 	})
 }

@@ -4,43 +4,10 @@ package check
 
 import (
 	"fmt"
-	"io"
 	"strings"
 
 	"evensong/internal/proto/evs"
 )
-
-// WriteTo renders the report for human readers: the table of rules, then each violation with its records, then the
-// coverage counters. It implements io.WriterTo.
-func (r *Report) WriteTo(w io.Writer) (int64, error) {
-	var b strings.Builder
-	fmt.Fprintf(&b, "%-7s  %-15s %12s  %s\n", "rule", "verdict", "antecedents", "")
-	for i := range r.Rules {
-		rr := &r.Rules[i]
-		note := rr.Title
-		switch rr.Verdict {
-		case NotApplicable:
-			note += " (needs " + rr.Needs + ")"
-		case Violated:
-			note += fmt.Sprintf(" (%d violations)", rr.Violations)
-		case OK, Untested:
-		}
-		fmt.Fprintf(&b, "%-7s  %-15s %12d  %s\n", rr.Rule, rr.Verdict, rr.Antecedents, note)
-	}
-	for _, v := range r.Violations {
-		fmt.Fprintf(&b, "\n%s\n", v)
-		for i := range v.Window {
-			fmt.Fprintf(&b, "    %s\n", Describe(&v.Window[i]))
-		}
-	}
-	fmt.Fprintf(&b, "\n%d records", r.Records)
-	for _, c := range r.Coverage {
-		fmt.Fprintf(&b, "\n%12d  %s", c.Count, c.Name)
-	}
-	b.WriteString("\n")
-	n, err := io.WriteString(w, b.String())
-	return int64(n), err
-}
 
 // Describe returns one record in one line, with the fields that its kind has.
 func Describe(t *evs.Trace) string {

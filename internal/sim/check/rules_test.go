@@ -91,7 +91,7 @@ var goodTraces = []struct{ name, text string }{
 func TestGoodTraces(t *testing.T) {
 	for _, g := range goodTraces {
 		if r := Check(&History{Records: parseHistory(t, g.text)}); !r.OK() {
-			t.Errorf("%s:\n%s", g.name, render(r))
+			t.Errorf("%s: %v", g.name, r.Violations)
 		}
 	}
 }
@@ -263,7 +263,7 @@ func TestBadTraces(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(got, want) {
-			t.Errorf("row %d: want %v, got %v\n%s\n%s", i, want, got, b.text, render(r))
+			t.Errorf("row %d: want %v, got %v\n%s\n%v", i, want, got, b.text, r.Violations)
 		}
 	}
 	for _, rule := range RuleNames() {

@@ -110,7 +110,7 @@ func (c *cluster) keep() {
 		os.RemoveAll(c.dir)
 		return
 	}
-	if err := c.history.write(filepath.Join(c.dir, "history.jsonl")); err != nil {
+	if err := c.history.write(filepath.Join(c.dir, "history.txt")); err != nil {
 		c.t.Log(err)
 	}
 	if to == "" {
@@ -339,7 +339,7 @@ func (c *cluster) judge(limit time.Duration) {
 		TokenTimeout: int64(tokenTimeout), MaxGroupName: 31}
 	rep := check.Check(h)
 	if len(rep.Untested()) > 0 {
-		c.t.Logf("%d records; not tested in this run: %s", rep.Records, strings.Join(rep.Untested(), " "))
+		c.t.Logf("%d records; not tested in this run: %s", len(h.Records), strings.Join(rep.Untested(), " "))
 	}
 	for _, v := range rep.Violations {
 		c.t.Errorf("%v", v)
