@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"text/tabwriter"
 	"time"
 
@@ -150,15 +151,12 @@ func RunBatch(ctx context.Context, b Batch) (*Summary, error) {
 	begin := time.Now()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	next := 0
+	var next atomic.Int64
 	for range workers {
 		wg.Go(func() {
 			var arena Arena
 			for {
-				mu.Lock()
-				i := next
-				next++
-				mu.Unlock()
+				i := int(next.Add(1) - 1)
 				if i >= b.Schedules || ctx.Err() != nil {
 					return
 				}

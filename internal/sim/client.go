@@ -81,9 +81,7 @@ func (cn *conn) closeByDaemon(why string) {
 		h.node.HandleWritten(h.clock(), cn.id, n, &h.fx)
 	}
 	delete(h.byID, cn.id)
-	if k := slices.Index(h.conns, cn); k >= 0 {
-		h.conns = slices.Delete(h.conns, k, k+1)
-	}
+	h.conns = slices.DeleteFunc(h.conns, func(o *conn) bool { return o == cn })
 	cn.daemonGone(why)
 }
 
@@ -150,9 +148,7 @@ func (cn *conn) hungUp() {
 	h := cn.h
 	cn.closed = true
 	delete(h.byID, cn.id)
-	if k := slices.Index(h.conns, cn); k >= 0 {
-		h.conns = slices.Delete(h.conns, k, k+1)
-	}
+	h.conns = slices.DeleteFunc(h.conns, func(o *conn) bool { return o == cn })
 	h.node.HandleClosed(h.clock(), cn.id, &h.fx)
 	h.perform()
 }
@@ -277,7 +273,8 @@ func (w *World) addClient(user string, home int) *client {
 func (c *client) dialLater(d time.Duration) {
 	c.tries++
 	c.state = clientDown
-	c.w.events.Push(c.w.now+d, event{kind: evClientStep, a: int32(c.i), b: int32(c.tries)})
+	try := c.tries
+	c.w.after(d, func() { c.dial(try) })
 }
 
 // dial connects to a daemon that runs.
@@ -602,7 +599,7 @@ func (c *client) hang(reset bool) {
 	if reset {
 		cn.toDaemon = cn.toDaemon[:c.w.rnd.IntN(len(cn.toDaemon)+1)]
 		cn.stalled = false
-		c.w.events.Push(c.w.now+c.w.between(0, time.Millisecond), event{kind: evHungUp, conn: cn})
+		w.after(w.between(0, time.Millisecond), cn.hungUp)
 		return
 	}
 	cn.fin = true

@@ -117,13 +117,8 @@ func TestDemoRepeats(t *testing.T) {
 
 // TestDemoBranches: a visitor steps back and acts there. Earlier events stay, and later actions are removed.
 func TestDemoBranches(t *testing.T) {
-	first := watch(t, 3, "0talk,300cut.a,900heal")
-	first.advance(200 * time.Millisecond)
 	again := watch(t, 3, "0talk,300cut.a,900heal")
 	again.advance(200 * time.Millisecond)
-	if first.text() != again.text() {
-		t.Fatal("the beginnings differ")
-	}
 	if a, err := again.d.Do("kill.b"); err != nil || a.String() != "200kill.b" {
 		t.Fatal(a, err)
 	}

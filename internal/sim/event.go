@@ -6,16 +6,13 @@ package sim
 type eventKind uint8
 
 const (
-	evDatagram   eventKind = iota + 1 // dgram arrives at host a
-	evTimer                           // host a's Advance
-	evDeliver                         // host a has time to deliver messages
-	evStored                          // a store of host a, life b, number n has ended
-	evInput                           // bytes of connection c reach its daemon
-	evReadable                        // bytes of connection c reach its client
-	evHungUp                          // the daemon of connection c notices that its client is gone
-	evClientStep                      // client a, attempt b: connect
-	evStep                            // host a may have processor time
-	evCall                            // call
+	evDatagram eventKind = iota + 1 // dgram arrives at host a
+	evTimer                         // host a's Advance
+	evDeliver                       // host a has time to deliver messages
+	evInput                         // bytes of connection c reach its daemon
+	evReadable                      // bytes of connection c reach its client
+	evStep                          // host a may have processor time
+	evCall                          // call
 )
 
 // event is one entry of the queue. Which fields are set depends on its kind.
@@ -23,7 +20,6 @@ type event struct {
 	dgram *datagram
 	conn  *conn
 	call  func()
-	n     uint64
-	a, b  int32
+	a     int32
 	kind  eventKind
 }

@@ -99,7 +99,8 @@ func (h *host) performOne() bool {
 	for _, s := range fx.Stores {
 		h.writes = append(h.writes, write{s.ID, s.RingSeq})
 		delay := h.diskDelay + time.Duration(w.rnd.Uint64N(uint64(h.diskDelay)))
-		w.events.Push(w.now+delay, event{kind: evStored, a: int32(h.i), b: int32(h.life), n: s.ID})
+		life := h.life
+		w.after(delay, func() { h.stored(life, s.ID) })
 	}
 	if fx.KnownVoters != nil && !h.diskFails {
 		h.known = *fx.KnownVoters

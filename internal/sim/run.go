@@ -197,7 +197,7 @@ func (w *World) judge() *Result {
 	return res
 }
 
-// liveness reports the rules that the simulator itself checks.
+// liveness reports the rules that the simulator itself checks. Summary reads only their counts.
 func (w *World) liveness(found []check.Violation) []check.RuleReport {
 	rules := []check.RuleReport{
 		{Rule: "LIVE-1", Title: "convergence, and merge without traffic (LIVE-4)", Antecedents: int64(w.stats.Settled)},
@@ -239,14 +239,6 @@ func (w *World) liveness(found []check.Violation) []check.RuleReport {
 			if v.Rule == r.Rule {
 				r.Violations++
 			}
-		}
-		switch {
-		case r.Violations > 0:
-			r.Verdict = check.Violated
-		case r.Antecedents > 0:
-			r.Verdict = check.OK
-		default:
-			r.Verdict = check.Untested
 		}
 	}
 	return rules

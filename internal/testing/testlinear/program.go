@@ -68,7 +68,6 @@ type Program struct {
 
 	in              []byte
 	asm             frame.NativeAssembly
-	connected       bool
 	usable, commits bool   // see DATA
 	shares          bool   // see DATA
 	epoch           uint64 // the newest epoch seen
@@ -121,7 +120,7 @@ func NewProgram(h *History, r *rand.Rand, me int) *Program {
 // Connect begins a session.
 func (p *Program) Connect() {
 	p.Out, p.in, p.asm = nil, nil, frame.NativeAssembly{Limit: frame.MaxNativeBody}
-	p.connected, p.usable, p.commits = true, false, false
+	p.usable, p.commits = false, false
 	p.copies, p.changes = [copies]copied{}, nil
 	p.secret = slots.Secret{}
 	p.hasAsked = false
@@ -133,7 +132,7 @@ func (p *Program) Connect() {
 }
 
 // Lose ends the session.
-func (p *Program) Lose() { p.connected, p.usable, p.commits, p.Out = false, false, false, nil }
+func (p *Program) Lose() { p.usable, p.commits, p.Out = false, false, nil }
 
 // Receive takes bytes from the daemon, cut anywhere.
 func (p *Program) Receive(b []byte) error {
