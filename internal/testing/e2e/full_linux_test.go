@@ -17,7 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"evensong/client"
 	"evensong/internal/testing/testwait"
 	"evensong/replicated"
 )
@@ -37,10 +36,7 @@ func (v loneVoter) restart(env ...string) {
 	}
 	v.env = append(env, "EVENSONG_DATA_VOTERS=d1")
 	v.start()
-	testwait.Until(v.t, func() bool {
-		conn, err := client.Dial(v.t.Context(), "unix:"+v.socket())
-		return err == nil && conn.Close() == nil
-	}, "a session")
+	v.dial(testwait.Context(v.t)).Abort()
 }
 
 // output runs a program as a client and operator of the daemon.

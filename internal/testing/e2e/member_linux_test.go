@@ -3,13 +3,10 @@
 package e2e
 
 import (
-	"bufio"
 	"context"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/fnv"
 	"os"
 	"slices"
 	"strings"
@@ -19,6 +16,8 @@ import (
 
 	"evensong/client"
 	"evensong/internal/proto/evs"
+	"evensong/internal/sim/check"
+	"evensong/internal/testing/interop"
 )
 
 // room is the group that every client of a scenario is a member of. Clients join and leave the other groups.
@@ -56,41 +55,15 @@ func (r *recorder) copy() []evs.Trace {
 
 // write writes the records to a file, one line each, for the analysis of a failure.
 func (r *recorder) write(path string) error {
-	f, err := os.Create(path)
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	w := bufio.NewWriter(f)
-	enc := json.NewEncoder(w)
+	var text []byte
 	for _, t := range r.copy() {
-		if err := enc.Encode(&t); err != nil {
-			return err
-		}
+		text = fmt.Appendln(text, line(&t))
 	}
-	return w.Flush()
-}
-
-var kinds = map[evs.TraceKind]string{
-	evs.TraceConnect: "connects", evs.TraceDisconnect: "disconnects", evs.TraceJoin: "joins", evs.TraceLeave: "leaves", evs.TraceMulticast: "sends",
-	evs.TraceClientMsg: "gets", evs.TraceView: "view", evs.TraceSignal: "signal", evs.TraceSelfLeave: "has left",
+	return os.WriteFile(path, text, 0o644)
 }
 
 // line is a record for a report.
-func line(t *evs.Trace) string {
-	s := fmt.Sprintf("%12v %s(%d.%d) %s", time.Duration(t.At).Round(10*time.Microsecond), t.Session.Name, t.Session.Daemon.Inc, t.Session.Number, kinds[t.Kind])
-	switch t.Kind {
-	case evs.TraceMulticast:
-		s += fmt.Sprintf(" #%d %v %x to %v, %d bytes", t.Number, t.Service, t.Digest, t.Groups, t.Length)
-	case evs.TraceClientMsg:
-		s += fmt.Sprintf(" %v %x of %s to %v, %d bytes", t.Service, t.Digest, t.Sender, t.Groups, t.Length)
-	case evs.TraceView, evs.TraceSignal:
-		s += fmt.Sprintf(" of %s: %v", t.Group, *t.View)
-	default:
-		s += " " + t.Group + t.Reason
-	}
-	return s
-}
+func line(t *evs.Trace) string { return fmt.Sprintf("%12v %s", time.Duration(t.At), check.Describe(t)) }
 
 // member is a client program that stays with its daemon: after a loss it connects again, and joins its groups again. It
 // reads everything at once and records its events.
@@ -262,21 +235,16 @@ func (m *member) note(ev client.Event) {
 		m.mu.Unlock()
 		return
 	}
+	if r := interop.Received(ev); r.Kind != 0 {
+		m.record(r)
+	}
 	switch ev := ev.(type) {
-	case *client.Message:
-		m.record(evs.Trace{Kind: evs.TraceClientMsg, Sender: ev.Sender, Groups: ev.Groups, Service: services[ev.Service.Level()],
-			Digest: digest(ev.Sender, ev.Type, ev.Data), Length: len(ev.Data)})
 	case *client.View:
 		m.views.Add(1)
 		m.current[ev.Group] = ev
-		m.record(evs.Trace{Kind: evs.TraceView, Group: ev.Group, View: &evs.TraceViewInfo{
-			ID: evs.ViewID(ev.ID), Cause: evs.Cause(ev.Cause), Members: ev.Members, Sets: ev.VSSets, Mine: ev.Mine}})
-	case *client.Transition:
-		m.record(evs.Trace{Kind: evs.TraceSignal, Group: ev.Group, View: &evs.TraceViewInfo{ID: evs.ViewID(ev.ID)}})
 	case *client.SelfLeave:
 		m.leaving[ev.Group]--
 		delete(m.current, ev.Group)
-		m.record(evs.Trace{Kind: evs.TraceSelfLeave, Group: ev.Group})
 	case *client.Rejected:
 		m.c.t.Errorf("%s: %v", m.sess.Name, ev)
 	}
@@ -295,11 +263,6 @@ func (m *member) note(ev client.Event) {
 			p.message(m, ev.Sender, at)
 		}
 	}
-}
-
-var services = map[client.Service]evs.Service{
-	client.Unreliable: evs.Unreliable, client.Reliable: evs.Reliable, client.FIFO: evs.FIFO,
-	client.Causal: evs.Causal, client.Agreed: evs.Agreed, client.Safe: evs.Safe,
 }
 
 // headBytes of every body: its unique number, and that of its probe.
@@ -328,8 +291,7 @@ func (m *member) multicast(service client.Service, probe uint64, size int, to ..
 		return false
 	}
 	m.sent++
-	m.record(evs.Trace{Kind: evs.TraceMulticast, Groups: to, Service: services[service.Level()], Digest: digest(m.sess.Name, int16(id), body),
-		Length: len(body), Number: m.sent, SelfDiscard: service.Has(client.SelfDiscard)})
+	m.record(interop.Sent(m.sess.Name, m.sent, service, int16(id), body, to))
 	m.mu.Unlock()
 	// Without a time limit: a recorded message must be sent, unless the session ends.
 	return conn.Multicast(context.Background(), service, int16(id), body, to...) == nil
@@ -357,15 +319,6 @@ func (m *member) change(group string, in bool) {
 	if err := ask(context.Background(), group); err != nil && !errors.Is(err, client.ErrConnectionClosed) && !errors.Is(err, client.ErrClosed) {
 		m.c.t.Errorf("%s: %v", m.user, err)
 	}
-}
-
-// digest names a message in a history: sender, tag and every byte.
-func digest(sender string, tag int16, body []byte) uint64 {
-	h := fnv.New64a()
-	h.Write([]byte(sender))
-	h.Write([]byte{0, byte(tag), byte(tag >> 8)})
-	h.Write(body)
-	return h.Sum64()
 }
 
 // probe measures the time until some clients have a view of room with exactly themselves. Then each of them sends an

@@ -4,8 +4,6 @@ package e2e
 
 import (
 	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -28,11 +26,7 @@ func twin(t *testing.T, key bool) {
 	t.Cleanup(second.kill)
 	conf := unicast(c.daemons)
 	if key {
-		file := filepath.Join(c.dir, "cluster.key")
-		if out, err := exec.Command(setup.binary, "config", "key", file).CombinedOutput(); err != nil {
-			t.Fatalf("config key: %v\n%s", err, out)
-		}
-		conf += "ClusterKeyFile = " + file + "\n"
+		conf += keyFile(t)
 	}
 	c.configured(conf)
 	c.started()

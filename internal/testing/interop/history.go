@@ -36,6 +36,7 @@ func (h *history) add(who evs.SessionID, r evs.Trace) {
 	h.records = append(h.records, r)
 }
 
+// digest names a message in a history: sender, type and every byte.
 func digest(sender string, kind int16, body []byte) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%s\x00%d\x00", sender, kind)
@@ -47,6 +48,29 @@ const goodbye = 999 // type of the last message of each member, as in the progra
 
 var levels = map[client.Service]evs.Service{client.Unreliable: evs.Unreliable, client.Reliable: evs.Reliable, client.FIFO: evs.FIFO,
 	client.Causal: evs.Causal, client.Agreed: evs.Agreed, client.Safe: evs.Safe}
+
+// Received returns the record of an event that a client has received. Its Kind is zero if histories lack such events.
+func Received(ev client.Event) evs.Trace {
+	switch ev := ev.(type) {
+	case *client.Message:
+		return evs.Trace{Kind: evs.TraceClientMsg, Sender: ev.Sender, Groups: ev.Groups,
+			Service: levels[ev.Service.Level()], Digest: digest(ev.Sender, ev.Type, ev.Data), Length: len(ev.Data)}
+	case *client.View:
+		return evs.Trace{Kind: evs.TraceView, Group: ev.Group, View: &evs.TraceViewInfo{
+			ID: evs.ViewID(ev.ID), Cause: evs.Cause(ev.Cause), Members: ev.Members, Sets: ev.VSSets, Mine: ev.Mine}}
+	case *client.Transition:
+		return evs.Trace{Kind: evs.TraceSignal, Group: ev.Group, View: &evs.TraceViewInfo{ID: evs.ViewID(ev.ID)}}
+	case *client.SelfLeave:
+		return evs.Trace{Kind: evs.TraceSelfLeave, Group: ev.Group}
+	}
+	return evs.Trace{}
+}
+
+// Sent returns the record of a multicast. number is the session's own counter.
+func Sent(sender string, number uint64, service client.Service, kind int16, body []byte, groups []string) evs.Trace {
+	return evs.Trace{Kind: evs.TraceMulticast, Groups: groups, Service: levels[service.Level()], Number: number,
+		Digest: digest(sender, kind, body), Length: len(body), SelfDiscard: service.Has(client.SelfDiscard)}
+}
 
 // A member is a client program in the test. The test can end it when it is ready.
 type member struct {
@@ -130,7 +154,7 @@ func (m *member) record(h *history, out io.Reader, proc evs.ProcID, number uint6
 	return lines.Err()
 }
 
-// sent records a multicast. Number is the session's own counter.
+// sent records a multicast.
 func (h *history) sent(who evs.SessionID, service client.Service, kind int16, body []byte, groups []string) {
 	h.mu.Lock()
 	n := uint64(1)
@@ -140,8 +164,7 @@ func (h *history) sent(who evs.SessionID, service client.Service, kind int16, bo
 		}
 	}
 	h.mu.Unlock()
-	h.add(who, evs.Trace{Kind: evs.TraceMulticast, Groups: groups, Service: levels[service.Level()], Digest: digest(who.Name, kind, body),
-		Length: len(body), Number: n, SelfDiscard: service.Has(client.SelfDiscard)})
+	h.add(who, Sent(who.Name, n, service, kind, body, groups))
 }
 
 // goMember is the same with the Go client.
@@ -169,21 +192,12 @@ func goMember(t *testing.T, h *history, addr string, proc evs.ProcID, number uin
 				return
 			}
 			mu.Lock()
-			switch ev := ev.(type) {
-			case *client.Message:
-				h.add(who, evs.Trace{Kind: evs.TraceClientMsg, Sender: ev.Sender, Groups: ev.Groups, Service: levels[ev.Service.Level()],
-					Digest: digest(ev.Sender, ev.Type, ev.Data), Length: len(ev.Data)})
-				if ev.Type == goodbye {
-					goodbyes++
-					finish()
-				}
-			case *client.View:
-				h.add(who, evs.Trace{Kind: evs.TraceView, Group: ev.Group, View: &evs.TraceViewInfo{
-					ID: evs.ViewID(ev.ID), Cause: evs.Cause(ev.Cause), Members: ev.Members, Sets: ev.VSSets, Mine: ev.Mine}})
-			case *client.Transition:
-				h.add(who, evs.Trace{Kind: evs.TraceSignal, Group: ev.Group, View: &evs.TraceViewInfo{ID: evs.ViewID(ev.ID)}})
-			case *client.SelfLeave:
-				h.add(who, evs.Trace{Kind: evs.TraceSelfLeave, Group: ev.Group})
+			if r := Received(ev); r.Kind != 0 {
+				h.add(who, r)
+			}
+			if message, ok := ev.(*client.Message); ok && message.Type == goodbye {
+				goodbyes++
+				finish()
 			}
 			mu.Unlock()
 		}

@@ -118,9 +118,8 @@ func leave(t *testing.T, h *history, d *daemon.Daemon, addr string, proc evs.Pro
 		if err != nil {
 			t.Fatal(err)
 		}
-		if v, ok := ev.(*client.View); ok {
-			h.add(who, evs.Trace{Kind: evs.TraceView, Group: "room", View: &evs.TraceViewInfo{
-				ID: evs.ViewID(v.ID), Cause: evs.Cause(v.Cause), Members: v.Members, Sets: v.VSSets, Mine: v.Mine}})
+		if _, ok := ev.(*client.View); ok {
+			h.add(who, Received(ev))
 			break
 		}
 	}
