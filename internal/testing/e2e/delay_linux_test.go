@@ -5,10 +5,7 @@ package e2e
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
 	"slices"
-	"strconv"
 	"sync"
 	"testing"
 	"time"
@@ -39,40 +36,25 @@ const barSafe = 3 * time.Millisecond
 // three. The simulator's script safe-one-round-trip tests nine daemons.
 func TestSafeOverDelay(t *testing.T) {
 	cables(t)
-	daemons := []int{3}
-	if os.Getenv("EVENSONG_E2E_DELAY") == "all" {
-		daemons = []int{3, 5, 9} // for the figures
+	conns := makeCluster(t, 3, true).far()
+	names := []string{
+		"Agreed: its daemon", "Agreed: the last daemon", "Safe: its daemon", "Safe: the last daemon",
+		"difference: its daemon", "difference: the last daemon",
 	}
-	for _, n := range daemons {
-		t.Run(strconv.Itoa(n), func(t *testing.T) {
-			conns := makeCluster(t, n, true).far()
-			bar := barSafe
-			if n > 3 {
-				bar = 0
-			}
-			at := fmt.Sprintf("%d daemons, ", n)
-			measured(t, []string{at + "Agreed: its daemon", at + "Agreed: the last daemon", at + "Safe: its daemon", at + "Safe: the last daemon", at + "difference: its daemon", at + "difference: the last daemon"},
-				[]time.Duration{0, 0, 0, 0, bar, bar}, func(run int) []time.Duration {
-					lone(t, conns, run, client.Agreed) // the token then rests at this daemon
-					a, b := least(t, conns, run, client.Agreed)
-					x, y := least(t, conns, run, client.Safe)
-					return []time.Duration{a, b, x, y, x - a, y - b}
-				})
-		})
-	}
+	measured(t, names, []time.Duration{0, 0, 0, 0, barSafe, barSafe}, func(run int) []time.Duration {
+		lone(t, conns, run, client.Agreed) // the token then rests at this daemon
+		a, b := least(t, conns, run, client.Agreed)
+		x, y := least(t, conns, run, client.Safe)
+		return []time.Duration{a, b, x, y, x - a, y - b}
+	})
 }
 
-// far starts the daemons of a cluster, one way a millisecond apart, and returns a client of each.
+// far starts the daemons of a cluster, one way a millisecond apart, and returns a client of each. All are
+// members of the group "far", and receive no views.
 func (c *cluster) far() []*client.Conn {
 	c.t.Helper()
 	c.net.delay(time.Millisecond)
 	c.started()
-	return c.listeners("far")
-}
-
-// listeners returns a new client of each daemon. All are members of a group, and receive no views.
-func (c *cluster) listeners(group string) []*client.Conn {
-	c.t.Helper()
 	conns := make([]*client.Conn, len(c.daemons))
 	for i, d := range c.daemons {
 		conn, err := client.Dial(c.t.Context(), "unix:"+d.socket(), client.WithMembership(false))
@@ -80,7 +62,7 @@ func (c *cluster) listeners(group string) []*client.Conn {
 			c.t.Fatal(err)
 		}
 		c.t.Cleanup(conn.Abort)
-		if err := conn.Join(c.t.Context(), group); err != nil {
+		if err := conn.Join(c.t.Context(), "far"); err != nil {
 			c.t.Fatal(err)
 		}
 		conns[i] = conn

@@ -13,9 +13,6 @@
 //
 //	EVENSONG_E2E_RUNS    how often each time is measured; the median counts (default 5; for copies 1)
 //	EVENSONG_E2E_CALM    how long no view may change beside busy processors (default 20s)
-//	EVENSONG_E2E_DELAY   all: a lone Safe message among 5 and 9 daemons, too
-//	EVENSONG_E2E_WIDE    1: measure the figures of three distant sites
-//	EVENSONG_E2E_STEADY  how long no view may change among three distant sites under load (default: not tested)
 //	EVENSONG_E2E_CYCLES  how many random faults are survived (default 10)
 //	EVENSONG_E2E_CAUSES  all: inject twenty causes for "evensong explain", not one of each kind
 //	EVENSONG_E2E_UPGRADES how often all daemons are replaced, by the release and back (default 2)

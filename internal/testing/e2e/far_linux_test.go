@@ -26,9 +26,6 @@ var distance = [3][3]time.Duration{
 	{80 * time.Millisecond, 60 * time.Millisecond, 0},
 }
 
-// wideRotation is the time that the token needs to visit each site once.
-var wideRotation = distance[0][1] + distance[1][2] + distance[2][0]
-
 // wideArea is a cluster of three distant sites with three daemons each.
 type wideArea struct {
 	*cluster
