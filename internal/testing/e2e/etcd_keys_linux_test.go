@@ -17,6 +17,7 @@ import (
 
 // TestKeysOfEtcd: daemons without the port take etcd's keys by an import. Commands show them;
 // "kv watch" is a Go program with a copy. A state directory has them, and a recovery raises their revision.
+// The recovery also stops the copies of programs, and leaves voters that an operator can change.
 func TestKeysOfEtcd(t *testing.T) {
 	t.Parallel()
 	o := newOperator(t, 3, "")
@@ -55,11 +56,15 @@ func TestKeysOfEtcd(t *testing.T) {
 	want("data export --space etcd", exported, `"puts":1,"text":"word"`)
 
 	o.until(c, "word", "kv get --space etcd keys/native")
+	o.until(a, "", "kv put orders/1 paid")
+	orders := openMap[string](o.ctx, t, o.open(o.ctx, sockets(o.daemons, 0), "main"), "orders")
 	o.stop(a, b, c)
 	o.until(c, exported, "data export --space etcd --dir", c.path(".state"))
 	o.move(a, ".state", ".lost")
 	o.move(b, ".state", ".lost")
 	o.start(a, b, c)
+	o.until(a, "evensong data recover", "status")
+	o.until(b, "newest", "data recover --from d3")
 	clock = revisionOfClock()
 	o.until(a, "recovered", "data recover --yes --from "+c.name)
 	out := o.until(b, `"mod_revision":9,"puts":3,"text":"hello"`, "data export --space etcd")
@@ -67,6 +72,12 @@ func TestKeysOfEtcd(t *testing.T) {
 	if recovered < max(clock, imported+2) || recovered >= data.LongRevision {
 		t.Errorf("the recovery gives revision %d at the time %d", recovered, clock)
 	}
+	o.awaitStopped(orders)
+	o.until(b, "VOTER COMPLETE MAY STOP d1 yes yes d2 yes yes d3 yes yes", "data voters")
+	c.kill()
+	o.until(a, "d3 is no longer a voter", "data voters remove d3")
+	c.start()
+	o.until(a, "d3 is a voter", "data voters add d3")
 }
 
 // revisionOfClock returns the steps of 20 µs since 2026.
