@@ -245,7 +245,8 @@ func checkEVS20(x *index, s *sink) {
 				r := x.confs[e.conf].ring
 				num := x.recs[e.rec].Number
 				if other, isTaken := taken[hop{uint64(r), num}]; isTaken {
-					s.fail(x.window(other, e.rec), "token %d of ring %s is acted upon by %s and by %s", num, x.rings[r].id, x.recs[other].Proc, x.recs[e.rec].Proc)
+					s.fail(x.window(other, e.rec), "token %d of ring %s is acted upon by %s and by %s",
+						num, x.rings[r].id, x.recs[other].Proc, x.recs[e.rec].Proc)
 				}
 				taken[hop{uint64(r), num}] = e.rec
 				if l := lost[r]; l != 0 {
