@@ -6,6 +6,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -23,22 +24,35 @@ type crew struct {
 
 	mu     sync.Mutex
 	shares map[*testwire.Cable]Share
-	served [60]time.Time // when each of some keys last had a living worker
+	served [60]time.Time // when each of some keys last had a living worker, or a crash interrupted a handover
 }
 
 func (c *crew) start() (cable *testwire.Cable, crash func()) {
 	s, cable := c.openOverCable()
 	alive, cancel := context.WithCancel(c.ctx)
+	var changesShare atomic.Bool
 	c.work.Go(func() {
 		_ = s.Split(alive, "jobs", func(ctx context.Context, share Share) error {
+			changesShare.Store(false)
 			c.note(cable, share)
 			<-ctx.Done()
+			changesShare.Store(true)
 			time.Sleep(20 * time.Millisecond)
 			c.note(cable, Share{})
 			return nil
 		})
 	})
-	return cable, func() { cable.Pull(); cancel() }
+	return cable, func() {
+		if changesShare.Load() { // its reservation keeps orphaned keys for another lease
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			for key := range c.served {
+				c.served[key] = time.Now()
+			}
+		}
+		cable.Pull()
+		cancel()
+	}
 }
 
 func (c *crew) note(worker *testwire.Cable, share Share) {
