@@ -4,7 +4,7 @@ package dataserver
 
 import (
 	"cmp"
-	"sort"
+	"slices"
 )
 
 // keyRange is the keys from one up to another, without the latter. An empty end is no end.
@@ -109,7 +109,13 @@ func (n *rangeNode[V]) touching(list []*V, keys [][]byte) []*V {
 
 // keysBelow counts the sorted keys that are below a bound.
 func keysBelow(keys [][]byte, bound string) int {
-	return sort.Search(len(keys), func(i int) bool { return string(keys[i]) >= bound })
+	n, _ := slices.BinarySearchFunc(keys, bound, func(key []byte, bound string) int {
+		if string(key) < bound {
+			return -1
+		}
+		return 1
+	})
+	return n
 }
 
 // all appends the values of a subtree, in the order of their IDs.
