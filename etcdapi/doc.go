@@ -19,7 +19,7 @@ package etcdapi
 //	server.go   starts the port; calls to the daemon    kv.go, requests.go  ranges, writes and transactions
 //	clients.go  connections and TLS                     watch.go, lease.go  watchers and leases
 //	methods.go  the path of each request                lock.go             locks and elections
-//	budget.go   bounds the memory of messages           status.go           members, status and the majority
+//	receive.go  reads requests within bounds            status.go           members, status and the majority
 //	auth.go     credentials                             json.go, pipe.go    HTTP/1 and the gateway for JSON
 //	pages.go    refuses foreign web pages               http2.go            JSON and gRPC on one connection
 //	auth_*.go   tokens; the service for users           snapshot*.go        snapshots in etcd's format
