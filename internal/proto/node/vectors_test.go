@@ -182,8 +182,11 @@ func (p *replay) rename(name string, seq int, got, want []byte) {
 		return
 	}
 	ours, theirs := [12]byte(got[at:at+12]), [12]byte(want[at:at+12])
-	if was, ok := p.ids[ours]; ok && was != theirs {
-		p.t.Errorf("%s record %d: our group id % x stands for % x and for % x", name, seq, ours, was, theirs)
+	for our, their := range p.ids {
+		// The captures of one daemon repeat an id for another group.
+		if (our == ours) != (their == theirs) && (our == ours || len(p.Hosts) > 1) {
+			p.t.Errorf("%s record %d: group id % x stands for % x, but % x for % x", name, seq, ours, theirs, our, their)
+		}
 	}
 	p.ids[ours] = theirs
 	copy(got[at:], theirs[:])
