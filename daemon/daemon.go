@@ -46,9 +46,10 @@
 //     daemon raises it further for busy goroutines, and logs each change. See [Config.MaxProcs]. It changes no other
 //     setting of the process, and handles no signal. If you size pools of workers by GOMAXPROCS, read it before Start.
 //   - The daemon has all data in memory, and each open map is a further copy. The daemon derives its limits from the
-//     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. It does not
-//     know your program's share, and full data can take all of that memory, so set [Config.DataLimit].
-//     In a container, set GOMEMLIMIT, because only "evensong serve" does that by itself.
+//     memory of the whole process: the least of the machine's, the container's and GOMEMLIMIT at the start. By default,
+//     the data may have an eighth of that, and can then take most of it with copies and garbage. If your program needs
+//     much memory of its own, lower [Config.DataLimit]. In a container, set GOMEMLIMIT, because only "evensong serve"
+//     does that by itself.
 //   - Without [Config.ClusterKey] or [Config.PeerTLS], only listed members can join, but other machines on the network
 //     can read and forge messages and data.
 package daemon

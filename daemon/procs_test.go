@@ -5,10 +5,12 @@ package daemon
 import (
 	"log/slog"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"evensong/internal/testing/testlong"
@@ -86,4 +88,16 @@ func TestBusyGoroutines(t *testing.T) {
 			t.Errorf("with MaxProcs %d, GOMAXPROCS is %d, and the log is:\n%s", procs, got, lines)
 		}
 	}
+}
+
+// The program holds copies of the data beside the daemon's, so the data gets an eighth of their memory.
+func TestDefaultDataLimit(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 30))
+	synctest.Test(t, func(t *testing.T) {
+		d := newService(t, "").startWith("a", "a", func(*Config) {})
+		time.Sleep(5 * time.Second)
+		if limit := must(d.Status(t.Context())).Limit; limit != 128<<20 {
+			t.Errorf("the limit is %d MiB, want 128", limit>>20)
+		}
+	})
 }

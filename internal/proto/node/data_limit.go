@@ -32,7 +32,15 @@ func (m *Machine) capacity() int64 {
 	if m.cfg.DataLimit != 0 {
 		return 0
 	}
-	return data.Capacity(shares.Data.Of(m.cfg.Memory))
+	return data.Capacity(m.dataShare())
+}
+
+// dataShare returns the bytes of data for which this daemon has memory by default.
+func (m *Machine) dataShare() int64 {
+	if m.cfg.IsEmbedded {
+		return shares.Embedded.Of(m.cfg.Memory)
+	}
+	return shares.Data.Of(m.cfg.Memory)
 }
 
 // defaultLimit returns the default limit of this daemon; nil: it has none. changed says that it may differ from the
@@ -54,7 +62,7 @@ func (m *Machine) defaultLimit(newRing bool) (_ *dataserver.DefaultLimit, change
 		return nil, true
 	}
 	d := &dataserver.DefaultLimit{All: len(m.replica.Absent()) == 0}
-	d.Limit = data.Default(data.MarkOf(m.cfg.Me.Name), shares.Data.Of(m.cfg.Memory))
+	d.Limit = data.Default(data.MarkOf(m.cfg.Me.Name), m.dataShare())
 	for _, v := range list.Voters {
 		d.Voters = append(d.Voters, data.MarkOf(v.Name))
 	}

@@ -48,6 +48,15 @@ func TestRaisedLimit(t *testing.T) {
 	c.wantLimit("it has left the file", 2048)
 }
 
+// A program also holds copies of the data, so its daemon offers half as much, as a voter and without a vote.
+func TestLimitOfEmbeddedMember(t *testing.T) {
+	c := listedCluster(t, func(cfg *Config) { cfg.IsEmbedded = true })
+	c.restartWithMemory(3, 8192)
+	c.wantLimit("a member without a vote has 8 GiB", 896)
+	c.resize(1, 1024)
+	c.wantLimit("a voter has 1 GiB", 128)
+}
+
 // The raise of old rules raises the limit, but not if a daemon has a setting of the same size.
 func TestLimitAtRaise(t *testing.T) {
 	for setting, want := range map[uint64]int64{0: 2048, data.DefaultBytes: 512} {

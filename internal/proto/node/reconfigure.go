@@ -43,6 +43,7 @@ func (m *Machine) Reconfigure(now time.Duration, next Config, fx *Effects) error
 	next.RingJump, next.IsCopy = was.RingJump, was.IsCopy
 	next.Join, next.FirstVoters = was.Join, was.FirstVoters
 	next.Slack = was.Slack
+	next.IsEmbedded = was.IsEmbedded
 	next.ListedOnly = was.ListedOnly
 	if len(next.DataVoters) == 0 || was.Join {
 		next.DataVoters = was.DataVoters

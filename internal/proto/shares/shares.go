@@ -67,6 +67,8 @@ var (
 var (
 	// Data is the size of the data that a daemon can work with. The daemon also has old versions of them, and garbage.
 	Data = Share{1, 4, 0, 0}
+	// Embedded replaces Data in the default limit of a daemon inside a program, which also has its copies of the data.
+	Embedded = Share{1, 8, 0, 0}
 	// Backlog is for the updates that wait while a daemon copies the data.
 	Backlog = Share{1, 4, 0, 0}
 	// Log is for the updates after a small snapshot.

@@ -31,6 +31,7 @@ var rows = map[string]Share{
 	"watchers":                                                           Watchers,
 	"unread large revisions of a connection":                             Spans,
 	"data and history":                                                   Data,
+	"default limit of an embedded member":                                Embedded,
 	"updates during a copy":                                              Backlog,
 	"updates after a small snapshot":                                     Log,
 	"garbage beside a small heap":                                        Garbage,

@@ -50,10 +50,11 @@ type Boot struct {
 	KnownVoters membership.KnownVoters
 	// Incarnation is new at each start, so that other daemons notice a crash and a restart (M-1).
 	Incarnation evs.Incarnation
-	// Rand, NewCluster and Slack are from Config.
-	Rand       *rand.Rand
-	NewCluster bool
-	Slack      time.Duration
+	// These are from Config.
+	BesideProgram bool
+	Rand          *rand.Rand
+	NewCluster    bool
+	Slack         time.Duration
 }
 
 // Configure completes the configuration of a daemon's machine.
@@ -69,6 +70,7 @@ func (b *Boot) Configure(n *node.Config) {
 	n.DataNeeds = b.DataNeeds
 	n.NewCluster = b.NewCluster
 	n.Slack = b.Slack
+	n.IsEmbedded = b.BesideProgram
 }
 
 // Start binds all addresses, builds the machine and runs it. It returns when clients can connect.
@@ -199,6 +201,7 @@ func (c *core) build(h *Host, build func(Boot) (Machine, error)) (err error) {
 	boot.Rand = c.cfg.Rand
 	boot.NewCluster = c.cfg.NewCluster
 	boot.Slack = c.cfg.Slack
+	boot.BesideProgram = c.cfg.BesideProgram
 	if c.stateDir != nil {
 		numbers := c.stateDir.RingNumbers()
 		boot.RingSeq, boot.RingJump = numbers.Highest, numbers.Jump
