@@ -17,14 +17,13 @@ func TestSmoke(t *testing.T) {
 		t.Fatal(err)
 	}
 	for command, rows := range map[string][]string{
-		"./consensus deployments -parts loopback,restarts,memory -rounds 1 -time 20ms -kills 1 -states 1": {
-			"| asynchronous writes | ", "| 1 kills | ", "| daemon, during a restart | ", "`Freeze` | ",
+		"./consensus -parts loopback,memory -rounds 1 -time 20ms -states 1": {
+			"| asynchronous writes | ", "| daemon, during a restart | ", "`Freeze` | ",
 		},
 		"./features -rounds 1 -scale 0.001 -rows ^(message/20.of|list/100.k).*/(C|Python.TLS|port.users|Go.TCP)$": {
 			"| message | 20 of 100 B | C | ", "| list | 100 keys | port+users | ",
 		},
 		"./features -rounds 1 -scale 0.001 -rows import/100.keys": {"| import | 100 keys | command | "},
-		"./peers -parts start -runs 1 -daemons 3":                 {"| 3 daemons: simultaneous start"},
 	} {
 		args := append(strings.Fields("run "+command), "-quiet", "-o", "markdown", "-binary", program)
 		out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()

@@ -20,51 +20,26 @@ func (p *program) newCaller(ctx context.Context, s store, l load, index int) cal
 	if p.scene != nil {
 		return p.scene.callers[index]
 	}
-	batch := max(1, l.batch)
 	next := func() []string {
 		if len(p.keys) > hotKeys { // at random, so that the processor's caches do not help
-			return p.keys[rand.IntN(len(p.keys)/batch)*batch:][:batch]
+			return p.keys[rand.IntN(len(p.keys)):][:1]
 		}
 		index++
-		return p.keys[index%(hotKeys/batch)*batch:][:batch]
+		return p.keys[index%hotKeys:][:1]
 	}
 	switch l.step {
 	case "put":
-		return func() (int, error) { return batch, s.put(ctx, next(), value) }
-	case "pair":
-		return func() (int, error) { return 1, s.(transactor).transact(ctx, randomPair(p.keys)) }
+		return func() (int, error) { return 1, s.put(ctx, next(), value) }
 	case "async":
 		return func() (int, error) { return 1, s.(library).putAsync(ctx, next()[0], value) }
-	case "do", "batched":
-		own, isEvensong := s.(*song)
-		if isEvensong && l.step == "batched" {
-			s = own.batched
-		}
-		return func() (int, error) {
-			key := next()[0]
-			size, err := s.(library).do(ctx, operation{key, value})
-			return 1, checkSize(key, size, err)
-		}
 	}
 	return reader(ctx, s, l, next)
 }
 
-// randomPair returns two different keys.
-func randomPair(keys []string) []string {
-	first := rand.IntN(len(keys))
-	second := (first + 1 + rand.IntN(len(keys)-1)) % len(keys)
-	return []string{keys[first], keys[second]}
-}
-
-// reader returns a caller of the steps "get" and "peek".
+// reader returns a caller of the step "get".
 func reader(ctx context.Context, s store, l load, next func() []string) caller {
-	read := s.get
-	if l.step == "peek" {
-		read = s.(library).peek
-	}
 	reads := 1
-	isLocal := l.clocks || l.step == "peek"
-	if isLocal && l.putPercent == 0 {
+	if l.clocks && l.putPercent == 0 {
 		reads = localReads
 	}
 	return func() (int, error) {
@@ -73,7 +48,7 @@ func reader(ctx context.Context, s store, l load, next func() []string) caller {
 			return 1, s.put(ctx, keys, value)
 		}
 		for range reads {
-			size, err := read(ctx, keys[0])
+			size, err := s.get(ctx, keys[0])
 			if err != nil || size != valueBytes {
 				return 0, checkSize(keys[0], size, err)
 			}

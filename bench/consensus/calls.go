@@ -12,7 +12,7 @@ import (
 
 // compareOnLoopback compares the libraries with their data in memory.
 func (d *deployments) compareOnLoopback(ctx context.Context) error {
-	systems := []system{d.evensong, ownSystem(raftName), ownSystem(gatherName), ownSystem(forwardName)}
+	systems := []system{{name: evensongName}, {name: raftName}, {name: gatherName}, {name: forwardName}}
 	found, err := d.measureRates(ctx, setting{Members: 3}, systems, loopbackLoads)
 	d.sheet.addLoopback(found, systems)
 	return err
@@ -21,13 +21,13 @@ func (d *deployments) compareOnLoopback(ctx context.Context) error {
 func (s *sheet) addLoopback(found rates, systems []system) {
 	for _, l := range loopbackLoads {
 		for i, column := range []string{"Evensong", "plain Raft", "Raft with batching", "Raft with forwarding"} {
-			best := found.of(l, systems[i]).thousands
+			best := found.of(l, systems[i])
 			if best == nil || l.title == "" {
 				continue
 			}
 			for _, name := range l.rivals {
-				other := found.of(loadNamed(name), systems[i]).thousands
-				if systems[i].kind != evensongName && other != nil && run.Median(other) > run.Median(best) {
+				other := found.of(loadNamed(name), systems[i])
+				if systems[i].name != evensongName && other != nil && run.Median(other) > run.Median(best) {
 					best = other
 				}
 			}
@@ -38,32 +38,14 @@ func (s *sheet) addLoopback(found rates, systems []system) {
 
 // compareEtcdClients lets the same client call etcd and Evensong's port.
 func (d *deployments) compareEtcdClients(ctx context.Context) error {
-	port := ownSystem(portName)
+	port := system{name: portName}
 	systems := []system{port, d.etcd}
 	found, err := d.measureRates(ctx, setting{Members: 3, Disk: true}, systems, etcdLoads)
 	for _, l := range etcdLoads {
 		own, etcd := found.of(l, port), found.of(l, d.etcd)
-		d.sheet.addValues(etcdTable, l.title, "Evensong, thousands per second", own.thousands)
-		d.sheet.addValues(etcdTable, l.title, "etcd, thousands per second", etcd.thousands)
-		d.sheet.addValues(etcdTable, l.title, "Evensong, µs", own.serverMicros)
-		d.sheet.addValues(etcdTable, l.title, "etcd, µs", etcd.serverMicros)
-		d.sheet.addValues(etcdTable, l.title, "ratio", run.Ratios(etcd.serverMicros, own.serverMicros))
-	}
-	return err
-}
-
-// compareTransactions divides the throughput of Evensong's two clients by etcd's, round by round.
-func (d *deployments) compareTransactions(ctx context.Context) error {
-	systems := []system{ownSystem(portName), ownSystem(evensongName), d.etcd}
-	found, err := d.measureRates(ctx, setting{Members: 3, Disk: true}, systems, transactionLoads)
-	for _, l := range transactionLoads {
-		for i, column := range []string{"etcd's client at Evensong", "`Transact`"} {
-			ratios := run.Ratios(found.of(l, systems[i]).thousands, found.of(l, d.etcd).thousands)
-			if len(ratios) == 0 {
-				continue
-			}
-			d.sheet.add(entry{Table: transactionTable, Row: l.title, Column: column, Values: ratios, ShowsRange: true})
-		}
+		d.sheet.addValues(etcdTable, l.title, "Evensong, thousands per second", own)
+		d.sheet.addValues(etcdTable, l.title, "etcd, thousands per second", etcd)
+		d.sheet.addValues(etcdTable, l.title, "ratio", run.Ratios(own, etcd))
 	}
 	return err
 }

@@ -30,9 +30,9 @@ func TestDeploymentFlags(t *testing.T) {
 	if err != nil || limited != (setting{Members: 5, Disk: true, Mbit: 100}) {
 		t.Errorf("limited links: %+v, %v", limited, err)
 	}
-	for _, args := range []string{"-in 3", "-in 3-disk", "-writes 0", "-parts x", "-rate 0", "-system raft",
-		"-in 3-0mbit", "-in 2-100mbit", "-system machine", "-parts latency -bytes 0",
-		"-in 3--1ms", "-kills 0", "-states 0", "-parts memory -bytes 200"} {
+	for _, args := range []string{"-in 3", "-in 3-disk", "-writes 0", "-parts x", "-rate 0",
+		"-in 3-0mbit", "-in 2-100mbit", "-parts latency -bytes 0",
+		"-in 3--1ms", "-states 0", "-parts memory -bytes 200"} {
 		err := new(run.Bench).Parse(&deployments{}, strings.Fields(args), io.Discard)
 		if err == nil {
 			t.Errorf("%s: no error", args)
@@ -154,15 +154,13 @@ func TestSheet(t *testing.T) {
 		s.add(entry{Table: "t", Row: "a", Column: "x", Values: []float64{0.00456}, Tail: []float64{float64(100 - i)}})
 	}
 	s.add(single("t", "b", "y", 12345), single("t", "b", "y", 1), single("t", "b", "y", 99999))
-	for _, v := range []float64{1, 2, 9} {
-		s.add(entry{Table: "t", Row: "c", Column: "x", Values: []float64{v}, Beside: []float64{10 * v}})
-		s.add(entry{Table: "t", Row: "c", Column: "y", Values: []float64{v}, ShowsRange: true})
-	}
-	const want = "| t | x | y |\n| --- | --- | --- |\n| a | 0.0046 / 99 | – |\n| b | – | 12,000 |\n" +
-		"| c | 2 / 20 | 2 (1 to 9) |\n"
+	const want = "| t | x | y |\n| --- | --- | --- |\n| a | 0.0046 / 99 | – |\n| b | – | 12,000 |\n"
 	got := s.table("t").Markdown()
 	if got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	if scatter := s.tables()[1][1]; !slices.Equal(scatter, []string{"t", "100,000 / 100,000"}) {
+		t.Errorf("scatter %q, want only the factor of the row b", scatter)
 	}
 }
 

@@ -9,8 +9,6 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/client/v3/concurrency"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 )
@@ -19,7 +17,6 @@ import (
 // limits the rate.
 type etcd struct {
 	conns    [4]*grpc.ClientConn
-	clients  [4]*clientv3.Client // etcd's library on each connection, for its STM
 	requests atomic.Uint32
 	revision atomic.Int64 // the revision of a completed update
 }
@@ -41,8 +38,6 @@ func openEtcd(address string) (store, error) {
 		if err != nil {
 			return nil, err
 		}
-		e.clients[i] = clientv3.NewCtxClient(context.Background())
-		e.clients[i].KV = clientv3.NewKVFromKVClient(pb.NewKVClient(e.conns[i]), nil)
 	}
 	return e, nil
 }
@@ -70,24 +65,6 @@ func (e *etcd) put(ctx context.Context, keys []string, value string) error {
 		txn.Success = append(txn.Success, &pb.RequestOp{Request: &pb.RequestOp_RequestPut{RequestPut: put}})
 	}
 	_, err := e.kv().Txn(ctx, txn)
-	return err
-}
-
-// transact uses etcd's STM at its best: one request reads all keys, and a conflict returns their new values.
-func (e *etcd) transact(ctx context.Context, keys []string) error {
-	apply := func(tx concurrency.STM) error {
-		for _, k := range keys {
-			err := checkSize(k, len(tx.Get(k)), nil)
-			if err != nil {
-				return err
-			}
-			tx.Put(k, value)
-		}
-		return nil
-	}
-	_, err := concurrency.NewSTM(e.clients[e.requests.Add(1)%uint32(len(e.clients))], apply,
-		concurrency.WithAbortContext(ctx), concurrency.WithIsolation(concurrency.Serializable),
-		concurrency.WithPrefetch(keys...))
 	return err
 }
 

@@ -51,11 +51,11 @@ func (d *deployments) compareFailovers(ctx context.Context) error {
 		return err
 	}
 	contenders := []contender{
-		{"Evensong, quorum reads", d.evensong, nil},
-		{"Evensong, lease reads", d.evensong, []string{"read"}},
-		{"Evensong, lease reads and groups", d.evensong, []string{"read", "join"}},
+		{"Evensong, quorum reads", system{name: evensongName}, nil},
+		{"Evensong, lease reads", system{name: evensongName}, []string{"read"}},
+		{"Evensong, lease reads and groups", system{name: evensongName}, []string{"read", "join"}},
 		{"etcd, default timeouts", d.etcd, nil},
-		{"Raft, default timeouts", ownSystem(raftName), nil},
+		{"Raft, default timeouts", system{name: raftName}, nil},
 	}
 	tuned, err := d.tuneRaft(ctx, s, network)
 	failed := []error{err} // the other cells still count

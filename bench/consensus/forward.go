@@ -25,22 +25,19 @@ type forwarder struct {
 	catchingUp     sync.Mutex // only one goroutine can wait for the log
 }
 
-// A request has a proposal, or asks for a read index. Its head has the term in eight bytes, then the number of
-// operations and the length of the proposal in four each, then 1 for a lease read or else 0. An answer is a count and
-// that many numbers, all as varints: the results of the operations, or the read index. After an error the leader closes
-// the connection.
+// A request has a proposal, or asks for a read index. Its head has the term in eight bytes, then the length of the
+// proposal in four, then 1 for a lease read or else 0. An answer is a varint: the read index, or else 0. After an error
+// the leader closes the connection.
 type request struct {
-	term       uint64 // of a follower that asks for a read index
-	operations int
-	proposal   []byte
-	isLeased   bool
+	term     uint64 // of a follower that asks for a read index
+	proposal []byte
+	isLeased bool
 }
 
-const requestHead = 17
+const requestHead = 13
 
 func (r request) write(w io.Writer) error {
 	head := binary.BigEndian.AppendUint64(make([]byte, 0, requestHead), r.term)
-	head = binary.BigEndian.AppendUint32(head, uint32(r.operations))
 	head = binary.BigEndian.AppendUint32(head, uint32(len(r.proposal)))
 	head, _ = binary.Append(head, binary.BigEndian, r.isLeased) // a bool has a fixed size
 	_, err := (&net.Buffers{head, r.proposal}).WriteTo(w)
@@ -55,9 +52,8 @@ func readRequest(in io.Reader) (r request, err error) {
 		return r, err
 	}
 	r.term = binary.BigEndian.Uint64(head[:])
-	r.operations = int(binary.BigEndian.Uint32(head[8:]))
-	r.proposal = make([]byte, binary.BigEndian.Uint32(head[12:]))
-	r.isLeased = head[16] == 1
+	r.proposal = make([]byte, binary.BigEndian.Uint32(head[8:]))
+	r.isLeased = head[12] == 1
 	_, err = io.ReadFull(in, r.proposal)
 	return r, err
 }
@@ -86,28 +82,23 @@ func (f *forwarder) serve(conn net.Conn) {
 		if err != nil {
 			return
 		}
-		numbers, err := f.answer(r)
+		index, err := f.answer(r)
 		if err != nil {
 			return
 		}
-		b := binary.AppendUvarint(nil, uint64(len(numbers)))
-		for _, n := range numbers {
-			b = binary.AppendUvarint(b, uint64(n))
-		}
-		_, _ = conn.Write(b) // after an error the next read fails
+		_, _ = conn.Write(binary.AppendUvarint(nil, index)) // after an error the next read fails
 	}
 }
 
-func (f *forwarder) answer(r request) ([]int, error) {
+func (f *forwarder) answer(r request) (uint64, error) {
 	switch {
 	case len(r.proposal) == 0:
 		// Of three members, the leader and the follower that asks in its term are a majority. They need no heartbeat.
-		index, err := f.readIndex(r.term, f.members > 3 && !r.isLeased)
-		return []int{int(index)}, err
+		return f.readIndex(r.term, f.members > 3 && !r.isLeased)
 	case len(r.proposal) < 2*valueBytes: // a lone update would only wait for the goroutine that gathers
-		return f.propose(r.proposal, r.operations)
+		return 0, f.propose(r.proposal)
 	}
-	return f.gathering.propose(r.proposal, r.operations)
+	return 0, f.gathering.propose(r.proposal)
 }
 
 // readIndex returns the commit index, if this member leads in the term.
@@ -133,11 +124,11 @@ func (f *forwarder) awaitReadIndex(isLeased bool) error {
 		}
 		return f.catchUp(index, term)
 	}
-	numbers, err := f.reads.ask(f.raft, request{term: term, isLeased: isLeased})
+	index, err := f.reads.ask(f.raft, request{term: term, isLeased: isLeased})
 	if err != nil {
 		return err
 	}
-	return f.catchUp(uint64(numbers[0]), term)
+	return f.catchUp(index, term)
 }
 
 // catchUp applies this member's log up to an index that the leader of a term has committed. The library would tell a
@@ -166,10 +157,7 @@ func (f *forwarder) catchUp(index, term uint64) error {
 		if err != nil {
 			return err
 		}
-		response := f.applyEntry(&entry)
-		if response != nil {
-			f.early[i] = response
-		}
+		f.applyEntry(&entry)
 	}
 	return nil
 }
@@ -200,7 +188,7 @@ type links struct {
 }
 
 // ask uses the connection that was used last, because TCP shrinks the window of an idle one.
-func (pool *links) ask(member *raft.Raft, r request) ([]int, error) {
+func (pool *links) ask(member *raft.Raft, r request) (uint64, error) {
 	l := &link{}
 	pool.mu.Lock()
 	if last := len(pool.idle) - 1; last >= 0 {
@@ -208,11 +196,11 @@ func (pool *links) ask(member *raft.Raft, r request) ([]int, error) {
 		pool.idle = pool.idle[:last]
 	}
 	pool.mu.Unlock()
-	numbers, err := l.ask(member, r)
+	index, err := l.ask(member, r)
 	pool.mu.Lock()
 	defer pool.mu.Unlock()
 	pool.idle = append(pool.idle, l)
-	return numbers, err
+	return index, err
 }
 
 // link is a connection to the leader, with one request at a time.
@@ -222,16 +210,16 @@ type link struct {
 	in     *bufio.Reader
 }
 
-// ask sends a request to the present leader, and returns the numbers of the answer.
-func (l *link) ask(member *raft.Raft, r request) ([]int, error) {
+// ask sends a request to the present leader, and returns its answer.
+func (l *link) ask(member *raft.Raft, r request) (uint64, error) {
 	leader, _ := member.LeaderWithID()
 	if leader == "" {
-		return nil, raft.ErrNotLeader
+		return 0, raft.ErrNotLeader
 	}
 	if leader != l.leader {
 		conn, err := net.Dial("tcp", forwardAddress(string(leader)))
 		if err != nil {
-			return nil, err
+			return 0, err
 		}
 		if l.conn != nil {
 			l.conn.Close()
@@ -240,25 +228,18 @@ func (l *link) ask(member *raft.Raft, r request) ([]int, error) {
 		l.conn = conn
 		l.in = bufio.NewReader(conn)
 	}
-	numbers, err := l.exchange(r)
+	index, err := l.exchange(r)
 	if err != nil {
 		l.leader = ""
-		return nil, fmt.Errorf("forward to %s: %w", leader, err)
+		return 0, fmt.Errorf("forward to %s: %w", leader, err)
 	}
-	return numbers, nil
+	return index, nil
 }
 
-func (l *link) exchange(r request) ([]int, error) {
+func (l *link) exchange(r request) (uint64, error) {
 	err := r.write(l.conn)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	count, err := binary.ReadUvarint(l.in)
-	numbers := make([]int, count)
-	for i := 0; i < len(numbers) && err == nil; i++ {
-		var n uint64
-		n, err = binary.ReadUvarint(l.in)
-		numbers[i] = int(n)
-	}
-	return numbers, err
+	return binary.ReadUvarint(l.in)
 }

@@ -19,11 +19,9 @@ type gatherer struct {
 
 // pack is the proposal that some callers share.
 type pack struct {
-	bytes      []byte
-	operations int           // of the state machine, in bytes
-	done       chan struct{} // closed when the fields below are set
-	err        error
-	results    []int
+	bytes []byte
+	done  chan struct{} // closed when err is set
+	err   error
 }
 
 // Error waits for the end of the call, like the method of [raft.Future].
@@ -80,7 +78,7 @@ const packBytes = 8 << 10
 // newGatherMember keeps up to depth batches of each kind in flight. A depth of one makes the largest batches, which
 // cost the least CPU time. With more, a caller need not wait for the round trip of the previous batch.
 func newGatherMember(m *raftMember, depth int) *gatherMember {
-	propose := func(p *pack) { p.results, p.err = m.propose(p.bytes, p.operations) }
+	propose := func(p *pack) { p.err = m.propose(p.bytes) }
 	confirm := func(p *pack) { p.err = m.confirm() }
 	askLeader := func(p *pack) { p.err = m.askLeaseHolder() }
 	return &gatherMember{m, newGatherer(depth, propose), newGatherer(depth, confirm), newGatherer(depth, askLeader)}
@@ -103,22 +101,9 @@ func (g *gatherMember) putAsync(_ context.Context, key, value string) error {
 	return g.window.add(g.begin([]string{key}, value))
 }
 
-func (g *gatherMember) do(_ context.Context, op operation) (int, error) {
-	return proposeOperation(op, g.propose)
-}
-
-// propose adds a proposal with so many operations to the next entry, and returns their results.
-func (g *gatherMember) propose(proposal []byte, operations int) ([]int, error) {
-	var place int
-	p := g.updates.join(func(p *pack) {
-		p.bytes, place = append(p.bytes, proposal...), p.operations
-		p.operations += operations
-	})
-	err := p.Error()
-	if err != nil {
-		return nil, err
-	}
-	return p.results[place:][:operations], nil
+// propose adds a proposal to the next entry.
+func (g *gatherMember) propose(proposal []byte) error {
+	return g.updates.join(func(p *pack) { p.bytes = append(p.bytes, proposal...) }).Error()
 }
 
 func (g *gatherMember) withClocks() store { return unconfirmed{g, g.raftMember, g.leaseReads.share} }

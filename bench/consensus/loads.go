@@ -9,7 +9,6 @@ type load struct {
 	name, title string   // a load without a title has no row of its own
 	step        string   // what each caller repeats: see program.newCaller and scenes
 	callers     int      // of all programs; zero: one in each program that calls
-	batch       int      // keys of a step, if it has more than one
 	keys        int      // of all programs; zero: hotKeys for each program that calls
 	putPercent  int      // of the step "get", which then uses the same keys in all programs
 	clocks      bool     // "get" relies on clocks
@@ -20,9 +19,9 @@ type load struct {
 }
 
 // sharesKeys reports whether all programs use the same keys.
-func (l load) sharesKeys() bool { return l.putPercent > 0 || l.step == "pair" }
+func (l load) sharesKeys() bool { return l.putPercent > 0 }
 
-func (l load) runsOn(s system) bool { return l.kinds == nil || slices.Contains(l.kinds, s.kind) }
+func (l load) runsOn(s system) bool { return l.kinds == nil || slices.Contains(l.kinds, s.name) }
 
 var (
 	rafts = []string{raftName, gatherName, forwardName, pipelineName}
@@ -44,16 +43,11 @@ var loopbackLoads = []load{
 	{name: quorumMix, title: "5 % writes, quorum reads", step: "get", callers: 255, keys: mixKeys, putPercent: 5},
 	{name: leaseMix, title: "5 % writes, lease reads", step: "get", callers: 255, keys: mixKeys, putPercent: 5,
 		clocks: true, kinds: []string{evensongName, gatherName}},
-	{name: "peek", title: "stale reads, one caller", step: "peek", callers: 1, kinds: localKinds},
 	{name: "lease", title: "lease reads, one caller", step: "get", callers: 1, clocks: true, kinds: localKinds},
-	{name: "get1", title: "quorum reads, one caller", step: "get", callers: 1, kinds: loneKinds},
 	{name: "put1", title: "writes, one caller", step: "put", callers: 1, kinds: loneKinds},
 	{name: "put", title: "writes", step: "put", callers: 256},
 	{name: "put4096", step: "put", callers: 4096, kinds: rafts},
 	{name: "async", title: "asynchronous writes", step: "async", rivals: []string{"put", "put4096"}},
-	{name: "txn", title: "values in transactions of ten", step: "put", callers: 256, batch: 10},
-	{name: "do", title: "operations of a state machine", step: "do", callers: 256},
-	{name: "do-batched", title: "batched operations of a state machine", step: "batched", callers: 256},
 }
 
 // etcdLoads are the calls of etcd's clients.
@@ -66,21 +60,13 @@ var etcdLoads = []load{
 	{name: "etcd-get", title: "linearizable read, 64 callers", step: "get", callers: 64},
 	{name: "watch", title: "watch event, 1,000 streams on 10 connections", step: "watch", callers: 1},
 	{name: "page", title: "page of 500 keys, 4 callers", step: "page", callers: 4},
-}
-
-// transactionLoads have serializable transactions on two keys, or renewals of etcd's leases.
-var transactionLoads = []load{
-	{name: "stm", title: "transactions on 10,000 keys, at all members", step: "pair", callers: 64, keys: mixKeys,
+	{name: "renew-all", title: "lease renewal, 64 callers at all members", step: "renew", callers: 64,
 		isEverywhere: true},
-	{name: "stm-hot", title: "transactions on 100 keys, at all members", step: "pair", callers: 64, isEverywhere: true},
-	{name: "renew-all", title: "lease renewals at all members", step: "renew", callers: 64, isEverywhere: true,
-		kinds: []string{etcdName, portName}},
-	{name: "renew", title: "lease renewals at one member, which is etcd's leader", step: "renew", callers: 64,
-		kinds: []string{etcdName, portName}},
+	{name: "renew", title: "lease renewal, 64 callers", step: "renew", callers: 64},
 }
 
 // loadNamed returns a load that exists.
 func loadNamed(name string) load {
-	all := slices.Concat(loopbackLoads, etcdLoads, transactionLoads)
+	all := slices.Concat(loopbackLoads, etcdLoads)
 	return all[slices.IndexFunc(all, func(l load) bool { return l.name == name })]
 }

@@ -4,33 +4,27 @@
 // server, which it builds from the Go module. It needs Linux, and for links with a delay or a limit also root and
 // iproute2. bench/README.md has the parts and their methods.
 //
-//	go run -C bench ./consensus deployments -o markdown
-//	go run -C bench ./consensus deployments -parts latency -in 3-20ms -system evensong
-//	go run -C bench ./consensus deployments -parts etcd
+//	go run -C bench ./consensus -o markdown
+//	go run -C bench ./consensus -parts latency -in 3-20ms
+//	go run -C bench ./consensus -parts etcd
 //
-// All members run on this machine. With hashicorp/raft and with the system "embedded", the calling program is the
-// member. With "evensong" it has a separate daemon, and with etcd a server. The system "port" has
-// daemons of Evensong with the clients of etcd.
+// All members run on this machine. With Evensong and hashicorp/raft, the calling program is the member. With etcd it
+// has a server. The system "port" has separate daemons of Evensong, with the clients of etcd.
 //
 // One system at a time has a load, in an order that changes with each round. Figures are medians of the rounds.
 //
-// Data on disk is in the folder of temporary files. Otherwise it is in memory, for etcd in a memory file system.
+// Data on disk is in the folder of temporary files.
 package main
 
 import (
 	"fmt"
-	"os"
-	"slices"
 	"time"
 
 	"evensong/bench/run"
 )
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "deployments" {
-		os.Args = slices.Delete(os.Args, 1, 2)
-	}
-	run.Main("consensus deployments", &deployments{}, map[string]run.Role{
+	run.Main("consensus", &deployments{}, map[string]run.Role{
 		"program": {Args: 5, Run: runProgram},
 		"filler":  {Args: 3, Run: runFiller},
 	})

@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 // fake is a store whose calls take a millisecond of virtual time.
@@ -47,13 +49,13 @@ func TestProgram(t *testing.T) {
 		f := &fake{values: map[string]string{}}
 		p := newProgram(f, 1)
 		do := func(command string) (string, error) { return p.command(t.Context(), strings.Fields(command)) }
-		if _, err := do("keys get1 100"); err != nil {
+		if _, err := do("keys etcd-get1 100"); err != nil {
 			t.Fatal(err)
 		}
 		for _, c := range []struct {
 			command string
 			want    float64
-		}{{"run get1 4 1s", 4000}, {"run txn 8 1s", 80_000}, {"run get1 1 1s", 1000}} {
+		}{{"run etcd-get 4 1s", 4000}, {"run put 8 1s", 8000}, {"run etcd-get1 1 1s", 1000}} {
 			answer, err := do(c.command)
 			var n count
 			_ = json.Unmarshal([]byte(answer), &n)
@@ -104,10 +106,10 @@ func TestPlacesOfCallers(t *testing.T) {
 		{evensongName, "put", "abc"}, {evensongName, "put1", "c"}, {evensongName, quorumMix, "abc"},
 		{forwardName, "put", "abc"}, {forwardName, "put1", "a"}, {forwardName, quorumMix, "abc"},
 		{gatherName, "put", "c"}, {raftName, "put1", "c"}, {raftName, leaseMix, "c"},
-		{etcdName, "renew", "c"}, {etcdName, "renew-all", "abc"}, {portName, "renew-all", "abc"}, {etcdName, "stm", "abc"},
+		{etcdName, "renew", "c"}, {etcdName, "renew-all", "abc"}, {portName, "renew-all", "abc"},
 	} {
 		got := ""
-		leaderLast := cluster{system: system{kind: c.kind}, members: members, first: 2}
+		leaderLast := cluster{system: system{name: c.kind}, members: members, first: 2}
 		for _, m := range leaderLast.calling(loadNamed(c.row)) {
 			got += m.program().Name
 		}
@@ -120,11 +122,7 @@ func TestPlacesOfCallers(t *testing.T) {
 func TestRaftCopy(t *testing.T) {
 	m := newRaftMember()
 	old := strings.Repeat("o", valueBytes)
-	m.apply(encode([]string{"x", "long key"}, old))
-	op, _ := encodeOperation(operation{"k", "abc"})
-	if got := m.apply(slices.Concat(op, encode([]string{"x"}, value), op)); !slices.Equal(got.([]int), []int{3, 3}) {
-		t.Errorf("results %v, want 3 and 3", got)
-	}
+	m.Apply(&raft.Log{Index: 1, Data: slices.Concat(encode([]string{"x", "long key"}, old), encode([]string{"x"}, value))})
 	for key, want := range map[string]string{"x": value, "long key": old, "y": ""} {
 		if got := string(m.values[key]); got != want {
 			t.Errorf("%s is %q, want %q", key, got, want)
@@ -137,11 +135,11 @@ func TestGatherer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGatherer(1, func(*pack) { time.Sleep(time.Second) })
 		defer close(g.wake)
-		join := func() *pack { return g.join(func(p *pack) { p.operations++ }) }
+		join := func() *pack { return g.join(func(p *pack) { p.bytes = append(p.bytes, 0) }) }
 		first := join()
 		synctest.Wait()
 		second, third := join(), join()
-		if first == second || second != third || third.Error() != nil || third.operations != 2 {
+		if first == second || second != third || third.Error() != nil || len(third.bytes) != 2 {
 			t.Errorf("packs %+v, %+v, %+v", first, second, third)
 		}
 	})
@@ -149,11 +147,11 @@ func TestGatherer(t *testing.T) {
 
 // Raft's asynchronous figure is its best way to write, and Evensong's is not.
 func TestBestRival(t *testing.T) {
-	systems := []system{ownSystem(evensongName), ownSystem(raftName), ownSystem(gatherName), ownSystem(forwardName)}
+	systems := []system{{name: evensongName}, {name: raftName}, {name: gatherName}, {name: forwardName}}
 	found := rates{}
 	for _, s := range systems[:2] {
 		for name, thousands := range map[string]float64{"async": 1, "put": 2, "put4096": 3} {
-			found[[2]string{name, s.name}] = series{thousands: []float64{thousands}}
+			found[[2]string{name, s.name}] = []float64{thousands}
 		}
 	}
 	s := &sheet{}

@@ -17,6 +17,7 @@ import (
 
 	"evensong/bench/run"
 	"evensong/daemon"
+	"evensong/replicated"
 )
 
 const (
@@ -68,7 +69,7 @@ func (d *deployments) daemonPeaks(ctx context.Context, c *run.Cluster, row peakR
 		return err
 	}
 	etcd := fmt.Sprint("127.0.0.1:", port)
-	err = c.StartVoters(ctx, 1, "disk", func(voter *run.Daemon) {
+	err = c.StartVoters(ctx, 1, func(voter *run.Daemon) {
 		voter.Args = append(voter.Args, "--data-limit", fmt.Sprint(int64(peakDataLimit)))
 		if row.load == etcdName {
 			voter.Args = append(voter.Args, "--etcd-listen", etcd)
@@ -78,7 +79,9 @@ func (d *deployments) daemonPeaks(ctx context.Context, c *run.Cluster, row peakR
 		return err
 	}
 	voter := c.Daemons[0]
-	open := dialing("unix:" + voter.Unix)
+	open := func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error) {
+		return replicated.Open(ctx, "unix:"+voter.Unix, space, opts...)
+	}
 	err = d.addPeaks(ctx, row, state, voter.Child, voter.StateDir, func() error {
 		if row.load == etcdName {
 			return fillEtcd(ctx, etcd, newFilling(state))
@@ -88,7 +91,11 @@ func (d *deployments) daemonPeaks(ctx context.Context, c *run.Cluster, row peakR
 	if err != nil {
 		return err
 	}
-	err = restartInTurn(ctx, c, 1, (*run.Child).Stop)
+	voter.Stop()
+	err = voter.Start()
+	if err == nil {
+		err = c.AwaitComplete(ctx)
+	}
 	if err != nil {
 		return err
 	}

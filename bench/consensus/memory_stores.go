@@ -16,6 +16,9 @@ import (
 	"evensong/replicated"
 )
 
+// An opener opens a space at a daemon.
+type opener func(ctx context.Context, space string, opts ...replicated.Option) (*replicated.Space, error)
+
 // fillers are the loads of the part "memory" that use the library.
 var fillers = map[string]func(context.Context, opener, filling) error{
 	"maps": fillMaps, "machine": fillMachine(newTable), "freeze": fillMachine(newFreezingTable),

@@ -29,34 +29,12 @@ type store interface {
 
 // library is a store that runs in the program's process.
 type library interface {
-	// peek reads the value in this member's own copy, which may be old.
-	peek(ctx context.Context, key string) (int, error)
 	// putAsync is like put, but waits only while too many updates are under way. It has one caller.
 	putAsync(ctx context.Context, key, value string) error
 	// flush waits for the updates of putAsync.
 	flush(ctx context.Context) error
-	// do sends an operation to the state machine as JSON, and returns its result.
-	do(ctx context.Context, op operation) (int, error)
 	// withClocks returns a store whose get relies on clocks, and asks no other member. It may have other data.
 	withClocks() store
-}
-
-// transactor is a store with serializable transactions.
-type transactor interface {
-	// transact reads and writes each key in one transaction, which it repeats after a conflict.
-	transact(ctx context.Context, keys []string) error
-}
-
-// machine is the state machine of all libraries.
-type machine struct{ Values map[string]string }
-
-type operation struct{ Key, Value string }
-
-func newMachine() *machine { return &machine{map[string]string{}} }
-
-func (m *machine) apply(op operation) int {
-	m.Values[op.Key] = op.Value
-	return len(op.Value)
 }
 
 const (
@@ -74,11 +52,8 @@ const (
 //	keys ROW N             use so many keys in a load, and put them unless they exist
 //	open ROW CALLERS       prepares a load of etcd's clients: see scenes
 //	run ROW CALLERS TIME   counts the operations of a load
-//	overload N TIME        counts the puts of N callers that succeed within callDeadline
 //	close                  ends the streams and leases of a scene
 //	compact                lets Raft take a snapshot
-//	stand OPTION           takes part in an election: see elections
-//	elected                since when the program has led it, in Unix microseconds; 0: it does not lead
 //	try TIME               begins to put a value each few milliseconds, without waiting for earlier ones
 //	acked                  when those puts took effect, in Unix milliseconds
 //	read                   begins to read by lease, often enough to keep the lease
@@ -91,8 +66,6 @@ type program struct {
 	keys   []string
 	filled map[dataset][]string // keys that have a value
 	scene  *scene               // the open one, or nil
-
-	leadsSince *atomic.Int64 // see the command "elected"
 
 	mu    sync.Mutex
 	acked []int64 // see the command "acked"
@@ -132,9 +105,7 @@ func runProgram(ctx context.Context, args []string, in io.Reader, out io.Writer)
 	var s store
 	switch args[0] {
 	case evensongName:
-		s, err = openBeside(ctx, args[2])
-	case embeddedName:
-		s, err = openEmbedded(ctx, args[3], me, strings.Split(args[2], ","))
+		s, err = openEvensong(ctx, args[3], me, strings.Split(args[2], ","))
 	case raftName, gatherName, forwardName, pipelineName:
 		s, err = openRaftKind(args[0], args[3], me, strings.Split(args[2], ","), timeout)
 	case etcdName, portName:
@@ -179,18 +150,12 @@ func (p *program) obey(ctx context.Context, verb string, args []string) (answer 
 		return nil, err
 	case "run":
 		return p.rate(ctx, loadNamed(args[0]), number(1), duration(2))
-	case "overload":
-		return p.overload(ctx, number(0), duration(1)), nil
 	case "close":
 		err = p.scene.close()
 		p.scene = nil
 		return nil, err
 	case "compact":
 		return nil, p.store.(interface{ compact() error }).compact()
-	case "stand":
-		return nil, p.stand(ctx, args[0])
-	case "elected":
-		return p.leadsSince.Load(), nil
 	case "try":
 		go p.try(ctx, duration(0))
 		return nil, nil

@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"encoding/json"
 	"io"
 	"maps"
@@ -29,13 +28,11 @@ type raftMember struct {
 
 	mu      sync.RWMutex
 	values  map[string][]byte
-	machine *machine       // not in snapshots: no member restores one while it is measured
-	applied atomic.Uint64  // index of the last entry in the copy
-	early   map[uint64]any // responses of the entries that a forwarder has applied before the library
+	applied atomic.Uint64 // index of the last entry in the copy
 }
 
 func newRaftMember() *raftMember {
-	return &raftMember{values: map[string][]byte{}, machine: newMachine(), early: map[uint64]any{}}
+	return &raftMember{values: map[string][]byte{}}
 }
 
 // openRaftKind starts member me of a system of the kinds in rafts. A timeout of zero means the library's defaults.
@@ -119,23 +116,17 @@ const (
 	patience = 10 * time.Second
 )
 
-// propose returns the results of a proposal with so many operations, when the leader has applied it.
-func (m *raftMember) propose(proposal []byte, operations int) ([]int, error) {
+// propose returns when the leader has applied a proposal.
+func (m *raftMember) propose(proposal []byte) error {
 	if m.forwarder != nil && m.raft.State() != raft.Leader {
-		return m.forwarder.updates.ask(m.raft, request{operations: operations, proposal: proposal})
+		_, err := m.forwarder.updates.ask(m.raft, request{proposal: proposal})
+		return err
 	}
-	f := m.raft.Apply(proposal, patience)
-	err := f.Error()
-	if err != nil {
-		return nil, err
-	}
-	list, _ := f.Response().([]int) // nil without operations
-	return list, nil
+	return m.raft.Apply(proposal, patience).Error()
 }
 
 func (m *raftMember) put(_ context.Context, keys []string, value string) error {
-	_, err := m.propose(encode(keys, value), 0)
-	return err
+	return m.propose(encode(keys, value))
 }
 
 func (m *raftMember) putAsync(_ context.Context, key, value string) error {
@@ -167,28 +158,6 @@ func (w *window) flush() (err error) {
 	return err
 }
 
-func (m *raftMember) do(_ context.Context, op operation) (int, error) {
-	return proposeOperation(op, m.propose)
-}
-
-func proposeOperation(op operation, propose func([]byte, int) ([]int, error)) (int, error) {
-	b, err := encodeOperation(op)
-	if err != nil {
-		return 0, err
-	}
-	list, err := propose(b, 1)
-	if err != nil {
-		return 0, err
-	}
-	return list[0], nil
-}
-
-// encodeOperation is a proposal for the state machine: a zero, the length in two bytes, and JSON.
-func encodeOperation(op operation) ([]byte, error) {
-	text, err := json.Marshal(op)
-	return append(binary.BigEndian.AppendUint16(make([]byte, 1, 3+len(text)), uint16(len(text))), text...), err
-}
-
 // encode is a proposal: for each key its length, the key and the value.
 func encode(keys []string, value string) []byte {
 	return appendPuts(make([]byte, 0, len(keys)*(1+len(keys[0])+valueBytes)), keys, value)
@@ -206,53 +175,25 @@ func (m *raftMember) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l}
 
 // ApplyBatch implements [raft.BatchingFSM].
 func (m *raftMember) ApplyBatch(logs []*raft.Log) []any {
-	responses := make([]any, len(logs))
-	for i, l := range logs {
+	for _, l := range logs {
 		m.mu.Lock()
-		responses[i] = m.applyEntry(l)
+		m.applyEntry(l)
 		m.mu.Unlock()
 	}
-	return responses
+	return make([]any, len(logs))
 }
 
-// applyEntry applies an entry unless the copy has it, and returns its response. The caller holds the lock.
-func (m *raftMember) applyEntry(l *raft.Log) any {
+// applyEntry applies the puts of an entry, unless a forwarder has done that. The caller holds the lock.
+func (m *raftMember) applyEntry(l *raft.Log) {
 	if l.Index <= m.applied.Load() {
-		response := m.early[l.Index]
-		delete(m.early, l.Index)
-		return response
+		return
 	}
-	defer m.applied.Store(l.Index)
-	if l.Type != raft.LogCommand {
-		return nil
+	for b := l.Data; l.Type == raft.LogCommand && len(b) > 0; {
+		n := 1 + int(b[0])
+		m.values[string(b[1:n])] = b[n : n+valueBytes]
+		b = b[n+valueBytes:]
 	}
-	return m.apply(l.Data)
-}
-
-// apply applies proposals that follow each other. It returns the results of operations as []int, or nil.
-func (m *raftMember) apply(b []byte) any {
-	var results []int
-	for len(b) > 0 {
-		if b[0] == 0 {
-			var op operation
-			n := 3 + int(binary.BigEndian.Uint16(b[1:]))
-			_ = json.Unmarshal(b[3:n], &op) // the caller checks the result
-			results, b = append(results, m.machine.apply(op)), b[n:]
-			continue
-		}
-		b = applyPut(m.values, b)
-	}
-	if results == nil {
-		return nil
-	}
-	return results
-}
-
-// applyPut applies the first put of a proposal, and returns the rest.
-func applyPut(values map[string][]byte, b []byte) []byte {
-	n := 1 + int(b[0])
-	values[string(b[1:n])] = b[n : n+valueBytes]
-	return b[n+valueBytes:]
+	m.applied.Store(l.Index)
 }
 
 // confirm returns when the copy has all updates that ended before the call. If only the leader takes calls, it asks the

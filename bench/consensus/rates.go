@@ -12,16 +12,10 @@ import (
 	"evensong/bench/run"
 )
 
-// A series has the figures of one load on one system, round by round.
-type series struct {
-	thousands    []float64 // of operations a second
-	serverMicros []float64 // CPU time of the called servers for an operation; nil if the members are embedded
-}
+// rates has the thousands of operations a second in each round, by the names of load and system.
+type rates map[[2]string][]float64
 
-// rates has the series by the names of load and system.
-type rates map[[2]string]series
-
-func (r rates) of(l load, s system) series { return r[[2]string{l.name, s.name}] }
+func (r rates) of(l load, s system) []float64 { return r[[2]string{l.name, s.name}] }
 
 // measureRates runs each load on the systems that support it.
 func (d *deployments) measureRates(ctx context.Context, s setting, systems []system, loads []load) (rates, error) {
@@ -84,7 +78,7 @@ func (d *deployments) measureRounds(ctx context.Context, s setting, systems []sy
 // compactLogs lets the members of Raft take their snapshots, which no load pays for.
 func compactLogs(ctx context.Context, clusters []*cluster) error {
 	for _, c := range clusters {
-		if !slices.Contains(rafts, c.kind) {
+		if !slices.Contains(rafts, c.name) {
 			continue
 		}
 		_, err := run.Ask(ctx, programs(c.members), "compact")
@@ -100,31 +94,25 @@ func (d *deployments) measureOnce(ctx context.Context, c *cluster, l load, found
 	if !l.runsOn(c.system) {
 		return nil
 	}
-	var sum count
-	var serverTime time.Duration
+	var rate float64
 	err := d.bench.undisturbed(l.name+", "+c.name, func() error {
 		err := c.findLeader(ctx) // it can change on a busy machine
 		if err == nil {
-			sum, serverTime, err = c.rate(ctx, l, d.load/2)
+			rate, err = c.rate(ctx, l, d.load/2)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	s := found.of(l, c.system)
-	s.thousands = append(s.thousands, sum.Rate/1000)
-	if serverTime > 0 {
-		s.serverMicros = append(s.serverMicros, serverTime.Seconds()*1e6/float64(max(1, sum.Total)))
-	}
-	found[[2]string{l.name, c.name}] = s
+	found[[2]string{l.name, c.name}] = append(found.of(l, c.system), rate/1000)
 	return nil
 }
 
 // calling returns the members whose programs have the callers of a load.
 func (c *cluster) calling(l load) []member {
-	forwards := c.kind == forwardName || c.kind == pipelineName
-	callsEverywhere := c.kind == evensongName || forwards || l.isEverywhere
+	forwards := c.name == forwardName || c.name == pipelineName
+	callsEverywhere := c.name == evensongName || forwards || l.isEverywhere
 	switch {
 	case callsEverywhere && l.callers != 1:
 		return c.members
@@ -134,8 +122,8 @@ func (c *cluster) calling(l load) []member {
 	return c.members[c.first:][:1]
 }
 
-// rate returns the operations of a load, and the CPU time of the called servers.
-func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum count, serverTime time.Duration, err error) {
+// rate returns the operations a second of a load.
+func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum float64, err error) {
 	members := c.calling(l)
 	keys := max(hotKeys, l.keys/len(members))
 	if l.sharesKeys() {
@@ -143,38 +131,34 @@ func (c *cluster) rate(ctx context.Context, l load, d time.Duration) (sum count,
 	}
 	_, err = run.Ask(ctx, programs(members), fmt.Sprint("keys ", l.name, " ", keys))
 	if err != nil {
-		return sum, 0, err
+		return 0, err
 	}
 	hasScene := scenes[l.step] != nil
 	callers := func(i int) int { return max(1, (l.callers+i)/len(members)) }
-	var servers member // of the calling programs
 	for i, m := range members {
-		servers = append(servers, m[1:]...)
 		if !hasScene {
 			continue
 		}
 		_, err := m.program().Ask(ctx, fmt.Sprint("open ", l.name, " ", callers(i)))
 		if err != nil {
-			return sum, 0, err
+			return 0, err
 		}
 	}
-	serverBefore := run.CPU(servers)
 	for i, m := range members {
 		err := m.program().Tell(fmt.Sprintf("run %s %d %v", l.name, callers(i), d))
 		if err != nil {
-			return sum, 0, err
+			return 0, err
 		}
 	}
 	counts, err := run.Reports[count](ctx, programs(members), "")
 	if err != nil {
-		return sum, 0, err
+		return 0, err
 	}
-	serverTime = run.CPU(servers) - serverBefore
 	for _, n := range counts {
-		sum.Rate, sum.Total = sum.Rate+n.Rate, sum.Total+n.Total
+		sum += n.Rate
 	}
 	if hasScene {
 		_, err = run.Ask(ctx, programs(members), "close")
 	}
-	return sum, serverTime, err
+	return sum, err
 }

@@ -4,25 +4,20 @@ package main
 
 import (
 	"slices"
-	"strconv"
-	"strings"
 
 	"evensong/bench/run"
 )
 
 // The first cell of a table is its name, by which the program picture finds it in the manual.
 const (
-	throughputTable  = "thousand requests a second"
-	limitedTable     = "thousand writes a second on limited links"
-	latencyTable     = "latency in ms, p50 / p99"
-	failoverTable    = "pause in ms"
-	loopbackTable    = "thousands a second on loopback"
-	etcdTable        = "call of etcd's client"
-	transactionTable = "throughput, as a multiple of etcd's"
-	overloadTable    = "successful / failed writes a second"
-	leaderTable      = "ms without an application leader"
-	restartTable     = "ms for an update during restarts"
-	memoryTable      = "peaks in MiB"
+	throughputTable = "thousand requests a second"
+	limitedTable    = "thousand writes a second on limited links"
+	latencyTable    = "latency in ms, p50 / p99"
+	failoverTable   = "pause in ms"
+	loopbackTable   = "thousands a second on loopback"
+	etcdTable       = "call of etcd's client"
+	scatterTable    = "factor between the rounds of a cell"
+	memoryTable     = "peaks in MiB"
 )
 
 // An entry has the measurements for one cell of a table.
@@ -30,8 +25,6 @@ type entry struct {
 	Table, Row, Column string
 	Values             []float64 // the cell shows their median
 	Tail               []float64 // and after a slash, the 99th percentile of these
-	Beside             []float64 // or after a slash, the median of these
-	ShowsRange         bool      // the cell also shows the lowest and the highest value
 }
 
 func single(table, row, column string, value float64) entry {
@@ -39,27 +32,12 @@ func single(table, row, column string, value float64) entry {
 }
 
 func (e entry) String() string {
-	text := rounded(run.Median(e.Values))
-	if e.ShowsRange {
-		text += " (" + rounded(slices.Min(e.Values)) + " to " + rounded(slices.Max(e.Values)) + ")"
-	}
-	if e.Beside != nil {
-		text += " / " + rounded(run.Median(e.Beside))
-	}
+	text := run.Rounded(run.Median(e.Values))
 	if e.Tail != nil {
 		sorted := slices.Sorted(slices.Values(e.Tail))
-		text += " / " + rounded(sorted[(len(sorted)*99+99)/100-1])
+		text += " / " + run.Rounded(sorted[(len(sorted)*99+99)/100-1])
 	}
 	return text
-}
-
-// rounded has two significant digits, because runs differ by more than a third digit would show.
-func rounded(v float64) string {
-	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 2, 64), 64) // the text is a number
-	if v >= 1000 {
-		return strings.ReplaceAll(run.Number(v), " ", ",")
-	}
-	return strconv.FormatFloat(v, 'f', -1, 64)
 }
 
 // A sheet has the results of the deployments. Tables, rows and columns appear in the order of their first entries.
@@ -86,7 +64,6 @@ func (s *sheet) add(entries ...entry) {
 		}
 		old.Values = slices.Concat(old.Values, e.Values)
 		old.Tail = slices.Concat(old.Tail, e.Tail)
-		old.Beside = slices.Concat(old.Beside, e.Beside)
 	}
 }
 
@@ -133,5 +110,19 @@ func (s *sheet) tables() (list []run.Table) {
 	for _, name := range names {
 		list = append(list, s.table(name))
 	}
+	if scatter := s.scatter(); scatter.Entries != nil {
+		list = append(list, scatter.table(scatterTable))
+	}
 	return list
+}
+
+// scatter divides the highest round of each cell by its lowest one. Latencies have requests in place of rounds.
+func (s *sheet) scatter() (factors sheet) {
+	for _, e := range s.Entries {
+		if len(e.Values) > 1 && e.Tail == nil {
+			factor := []float64{slices.Max(e.Values) / slices.Min(e.Values)}
+			factors.add(entry{Table: scatterTable, Row: e.Table, Column: "p50 / p99", Values: factor, Tail: factor})
+		}
+	}
+	return factors
 }

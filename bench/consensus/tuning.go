@@ -29,7 +29,7 @@ var tuningLoads = []struct {
 // tuneRaft returns a contender for each load, with the shortest timeouts that cause no election in soakTime.
 func (d *deployments) tuneRaft(ctx context.Context, s setting, network *testcluster.Network) ([]contender, error) {
 	var found []contender
-	tuned := ownSystem(raftName)
+	tuned := system{name: raftName}
 	tuned.timeout = max(shortestTimeout, 4*s.Trip)
 	for len(found) < len(tuningLoads) {
 		l := tuningLoads[len(found)]

@@ -185,9 +185,9 @@ func (d *deployments) takeSteps(ctx context.Context, s setting, steps []step) (i
 func (d *deployments) systemsOf(name string) (string, []system) {
 	switch name {
 	case evensongName:
-		return "Evensong", []system{d.evensong}
+		return "Evensong", []system{{name: evensongName}}
 	case raftName:
-		return "Raft", []system{ownSystem(forwardName), ownSystem(pipelineName)}
+		return "Raft", []system{{name: forwardName}, {name: pipelineName}}
 	}
 	return etcdName, []system{d.etcd}
 }
@@ -219,7 +219,7 @@ func fillClusters(ctx context.Context, clusters []*cluster, keys int, hasLeases 
 		all.Go(func() {
 			// The pause lets the followers learn of the leader.
 			err := cmp.Or(c.findLeader(ctx), run.Pause(ctx, calmTime), fill(quorumMix))
-			if err == nil && hasLeases && c.kind == evensongName { // its lease reads have a map of their own
+			if err == nil && hasLeases && c.name == evensongName { // its lease reads have a map of their own
 				err = fill(leaseMix)
 			}
 			errs[i] = c.explain(err)

@@ -115,7 +115,7 @@ func (c *cluster) startDaemons(ctx context.Context, b *run.Bench, kind string) (
 	if err := c.certify(); err != nil {
 		return err
 	}
-	err = c.StartVoters(ctx, 3, "disk", func(d *run.Daemon) {
+	err = c.StartVoters(ctx, 3, func(d *run.Daemon) {
 		d.Args[0] = c.program
 		d.Args = append(d.Args, "--etcd-max-txn-ops", maxTxnOps)
 		if kind == overTCP {

@@ -1,17 +1,13 @@
 // SPDX-License-Identifier: Apache-2.0
 
-// Peers measures group messages on one Linux machine. bench/README.md has the methods.
-//
-//	go run -C bench ./peers -parts rings -daemons 4,32,64   # start, latency, throughput and failures of large rings
-//
-// The default part, pairs, needs root. It compares Evensong with corosync's closed process groups, or with itself.
-// Each figure is a ratio of two systems that alternate in the same run, so it does not depend on the state of the
+// Peers measures group messages on one Linux machine, as root. It compares Evensong with corosync's closed process
+// groups, or with itself. The two systems alternate in the same run, so their ratio does not depend on the state of the
 // machine.
 //
 //	apt-get install corosync libcpg-dev gcc iproute2
-//	go run -C bench ./peers -against corosync -bytes 100,1350,8192,65000   # the best of a sweep over its settings
+//	go run -C bench ./peers -against corosync              # the best of a sweep over its settings
 //	go run -C bench ./peers -against corosync-udpu
-//	go run -C bench ./peers -against evensong+binary=OLD                   # two versions
+//	go run -C bench ./peers -against evensong+binary=OLD   # two versions
 //
 // Each node is a network namespace. Cables connect the nodes to one bridge, which carries multicast. Each system has a
 // network of its own, and both systems of a pair run all the time, one of them idle. Each node has a daemon and a
@@ -25,7 +21,6 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -33,8 +28,6 @@ import (
 )
 
 type options struct {
-	parts []string
-
 	what    []system
 	against []system
 	nodes   int
@@ -42,17 +35,7 @@ type options struct {
 	pairs   int
 	time    time.Duration
 	sweeps  time.Duration
-
-	daemons []int
-	runs    int
 }
-
-// The values of the flag -parts.
-const (
-	pairsPart = "pairs"
-	ringsPart = "rings"
-	startPart = "start"
-)
 
 const (
 	window = 200                    // own messages that a member has in flight under load
@@ -78,14 +61,10 @@ Options follow with +: evensong+loss=0.01 (each daemon drops this share of its d
 evensong+binary=PROGRAM. corosync is the best of a sweep over its transports and settings`
 
 func (o *options) Flags(f *flag.FlagSet) {
-	run.List(f, &o.parts, "parts", pairsPart, "`PARTS` to measure: pairs (of systems), rings, start (the first row "+
-		"of rings)", run.OneOf(pairsPart, ringsPart, startPart))
-	run.List(f, &o.daemons, "daemons", "4,32,64", "rings, start: `SIZES` of the rings", run.Between(3, 128))
-	f.IntVar(&o.runs, "runs", 3, "`RUNS` of each part except pairs; the result has medians")
 	run.List(f, &o.what, "what", evensong, "`SYSTEMS` to compare", parseSystem)
 	run.List(f, &o.against, "against", corosync, "`SYSTEMS` to compare each of them with: "+systemsHelp, parseSystem)
 	f.IntVar(&o.nodes, "nodes", 4, "`NUMBER` of nodes")
-	run.List(f, &o.bytes, "bytes", "100", "payload `BYTES`", run.Between(run.MinPayload, 65000))
+	run.List(f, &o.bytes, "bytes", "100,1350,8192,65000", "payload `BYTES`", run.Between(run.MinPayload, 65000))
 	f.IntVar(&o.pairs, "pairs", 9, "`PAIRS` of runs of each comparison; the result has medians")
 	f.DurationVar(&o.time, "time", time.Second, "`TIME` of each run")
 	f.DurationVar(&o.sweeps, "sweep-time", time.Second, "`TIME` of each run of a sweep")
@@ -100,38 +79,17 @@ func (o *options) Check() error {
 	switch {
 	case o.nodes < 1 || o.nodes > run.MaxMembers:
 		return fmt.Errorf("-nodes %d: want 1 to %d", o.nodes, run.MaxMembers)
-	case min(o.pairs, o.runs) < 1 || min(o.time, o.sweeps) <= 0:
+	case o.pairs < 1 || min(o.time, o.sweeps) <= 0:
 		return errors.New("numbers and times must be positive")
 	}
 	return nil
 }
 
 func (o *options) Measure(ctx context.Context, rb *run.Bench) ([]run.Table, error) {
-	if slices.Contains(o.parts, pairsPart) && os.Geteuid() != 0 {
+	if os.Geteuid() != 0 {
 		return nil, errors.New("network namespaces need root, on Linux")
 	}
 	b := &bench{Bench: rb, o: o, once: (*duel).once}
-	b.all(ctx)
+	b.comparePairs(ctx)
 	return b.r.tables(), b.r.err()
-}
-
-// all measures the selected parts, until ctx ends.
-func (b *bench) all(ctx context.Context) {
-	for _, part := range b.o.parts {
-		if part == pairsPart {
-			b.comparePairs(ctx)
-			continue
-		}
-		for round := 0; round < b.o.runs && ctx.Err() == nil; round++ {
-			b.noteFailure(ctx, b.runPart(ctx, part, round), fmt.Sprintf("%s, run %d", part, round+1))
-		}
-	}
-}
-
-// runPart has one run of a part that measures Evensong alone.
-func (b *bench) runPart(ctx context.Context, part string, round int) error {
-	if part == startPart {
-		return b.measureRings(ctx, round, ringRows[:1])
-	}
-	return b.measureRings(ctx, round, ringRows)
 }

@@ -142,14 +142,10 @@ func (d *duel) compare(ctx context.Context, bytes int) error {
 		samples[side] = append(samples[side], s)
 	}
 	for _, f := range figures {
-		var first, second []float64
-		for i := range b.o.pairs {
-			first = append(first, f.of(samples[0][i]))
-			second = append(second, f.of(samples[1][i]))
-		}
 		label := []string{fmt.Sprint(b.o.nodes), fmt.Sprint(bytes), d.systems[0].text, d.systems[1].text, f.name}
-		b.r.addPairs(label, first, second)
+		b.r.addPairs(label, values(samples[0], f.of), values(samples[1], f.of))
 	}
+	b.r.addHeadline(bytes, samples)
 	return nil
 }
 

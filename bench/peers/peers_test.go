@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"evensong/bench/run"
-	"evensong/client"
 )
 
 func parse(args ...string) (*options, error) {
@@ -25,7 +24,6 @@ func TestFlags(t *testing.T) {
 		"-what evensong,evensong+binary=OLD":                  "",
 		"-against evensong,corosync-udp":                      "",
 		"-what evensong+loss=0.01 -against evensong -nodes 8": "",
-		"-parts rings,start -daemons 4,128 -runs 1":           "",
 
 		"-against evensong,evensong":     "evensong is there twice",
 		"-what evensong+loss=1":          "evensong+loss=1: loss=1: want a share, at least 0 and below 1",
@@ -36,8 +34,6 @@ func TestFlags(t *testing.T) {
 		"-nodes 9":        "-nodes 9: want 1 to 8",
 		"-bytes 80":       "want numbers from 88 to 65000",
 		"-pairs 0":        "numbers and times must be positive",
-		"-runs 0":         "numbers and times must be positive",
-		"-daemons 129":    "want numbers from 3 to 128",
 	} {
 		_, err := parse(strings.Fields(args)...)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
@@ -61,13 +57,11 @@ func TestCorosyncConf(t *testing.T) {
 func TestReport(t *testing.T) {
 	r := result{sweep: run.Table{{"4", "100", "corosync-udp", "12 345"}}}
 	r.addPairs([]string{"4", "100", "a", "b", "rate"}, []float64{3e5, 1e5, 2e5}, []float64{1e5, 5e4, 1e5})
-	for _, v := range []float64{9, 1, 2} {
-		r.add("idle", v)
-	}
+	r.addHeadline(100, [2][]sample{{{rate: 3e5, cpu: 2, p50: 3000, p99: 9000}}, {{rate: 1e5}}})
 	for i, want := range []string{
 		"| 4 | 100 | a | b | rate | 200 000 | 100 000 | 2.00 | 2.00 to 3.00 (3) |",
 		"| 4 | 100 | corosync-udp | 12 345 |",
-		"| idle | 2.00 | 1.00 to 9.00 (3) |",
+		"| 100 | 300,000 | 2 | 3 / 9 | 3 (3 to 3) |",
 	} {
 		if got := r.tables()[i].Markdown(); !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
@@ -102,31 +96,11 @@ func TestInterrupt(t *testing.T) {
 			}
 			return sample{rate: float64(200 / (1 + side))}, nil
 		}
-		b.all(ctx)
+		b.comparePairs(ctx)
 		cancel()
 		got := fmt.Sprint(b.r.pairs)
 		if strings.Count(got, "2.00 to 2.00 (9)") != rows || runs > complete+1 || b.r.err() != nil {
 			t.Errorf("interrupted after %d of %d runs: %s, %v; want %d rows", complete, runs, got, b.r.err(), rows)
-		}
-	}
-}
-
-func TestSplit(t *testing.T) {
-	both := []string{"a", "b"}
-	for _, c := range []struct {
-		name, daemon string
-		view         client.View
-		want         bool
-	}{
-		{"whole", "a", client.View{Members: both, VSSets: [][]string{both}}, false},
-		{"left out", "a", client.View{Members: both[:1], VSSets: [][]string{both[:1]}}, true},
-		{"returned", "a", client.View{Members: both, VSSets: [][]string{both[:1], both[1:]}}, true},
-		{"at the victim", "c", client.View{Members: []string{"c"}}, false},
-	} {
-		g := group{members: map[string]*member{"a": {}, "b": {}}}
-		g.noteView(c.daemon, &c.view)
-		if split := g.takeSplit(); (split != "") != c.want {
-			t.Errorf("%s: split %q, want %v", c.name, split, c.want)
 		}
 	}
 }

@@ -3,24 +3,16 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 
 	"evensong/bench/run"
 )
 
-// A figure has the runs of a measurement of Evensong alone.
-type figure struct {
-	What   string
-	Values []float64
-}
-
 type result struct {
 	pairs, sweep run.Table // without their titles
-	figures      []figure
+	headlines    run.Table // the manual's table
 	failed       run.Table // a row for each measurement that failed
-	problems     []error   // faults of Evensong that a complete measurement has shown
 }
 
 // addPairs adds the row of a figure that two systems have measured in turns.
@@ -38,14 +30,25 @@ func summary(values []float64) []string {
 	return []string{run.Number(run.Median(values)), fmt.Sprintf("%s to %s (%d)", least, most, len(values))}
 }
 
-// add adds a run to a figure.
-func (r *result) add(what string, value float64) {
-	i := slices.IndexFunc(r.figures, func(f figure) bool { return f.What == what })
-	if i < 0 {
-		i = len(r.figures)
-		r.figures = append(r.figures, figure{What: what})
+// addHeadline adds the main figures of the first system, and compares its throughput with the second one's.
+func (r *result) addHeadline(bytes int, samples [2][]sample) {
+	median := func(of func(sample) float64) string { return run.Rounded(run.Median(values(samples[0], of))) }
+	rate := func(s sample) float64 { return s.rate }
+	ratios := run.Ratios(values(samples[0], rate), values(samples[1], rate))
+	r.headlines = append(r.headlines, []string{
+		fmt.Sprint(bytes), median(rate), median(func(s sample) float64 { return s.cpu }),
+		median(func(s sample) float64 { return s.p50 / 1000 }) + " / " +
+			median(func(s sample) float64 { return s.p99 / 1000 }),
+		fmt.Sprintf("%s (%s to %s)", run.Rounded(run.Median(ratios)), run.Rounded(slices.Min(ratios)),
+			run.Rounded(slices.Max(ratios))),
+	})
+}
+
+func values(samples []sample, of func(sample) float64) (list []float64) {
+	for _, s := range samples {
+		list = append(list, of(s))
 	}
-	r.figures[i].Values = append(r.figures[i].Values, value)
+	return list
 }
 
 // tables returns all tables with content.
@@ -55,22 +58,18 @@ func (r *result) tables() (list []run.Table) {
 			list = append(list, append(run.Table{titles}, rows...))
 		}
 	}
-	var figures run.Table
-	for _, f := range r.figures {
-		figures = append(figures, append([]string{f.What}, summary(f.Values)...))
-	}
 	add(r.pairs, "nodes", "bytes", "first", "second", "figure", "first", "second", "ratio", "least to most (of)")
 	add(r.sweep, "nodes", "bytes", "sweep", rateFigure)
-	add(figures, "figure", "median", "least to most (of)")
+	add(r.headlines, "bytes of a message", "messages/s to each member", "CPU µs per delivery",
+		"latency in ms, p50 / p99", "throughput as a multiple of the peer's")
 	add(r.failed, "not measured")
 	return list
 }
 
-// err reports the failures and the problems.
+// err reports the failures.
 func (r *result) err() error {
-	err := errors.Join(r.problems...)
 	if len(r.failed) > 0 {
-		return errors.Join(fmt.Errorf("%d measurements failed", len(r.failed)), err)
+		return fmt.Errorf("%d measurements failed", len(r.failed))
 	}
-	return err
+	return nil
 }

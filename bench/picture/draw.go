@@ -35,7 +35,7 @@ const head = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %[1]d %[2]d" 
 
 // setting has the lines above the panels.
 var setting = []string{
-	"Evensong 0.7.0 and Raft, each with three members on two shared cores, embedded in the callers.",
+	"Evensong and Raft, each with three members on two shared cores, embedded in the callers.",
 	"Raft is hashicorp/raft plus batching, forwarding and leases.",
 }
 

@@ -1,29 +1,28 @@
 // SPDX-License-Identifier: Apache-2.0
 
 // Picture copies measurements into the manual, and generates the README's picture from the manual's tables.
-// From the root of the repository:
-//
-//	go run -C bench ./consensus deployments -o markdown > measured.md
-//	go run -C bench ./picture "$PWD/measured.md"
-//
-// Without a file, it keeps the manual's figures.
+// The script bench/measure calls it with the files of a run. Without a file, it keeps the manual's figures.
 package main
 
 import (
 	"io/fs"
 	"log"
+	"maps"
 	"os"
-	"regexp"
+	"slices"
+	"strings"
 )
 
 const (
 	dataPage    = "docs/data-performance.md"
-	detailsPage = "bench/README.md"
 	picturePath = "docs/pictures/compared.svg"
 )
 
-// omittedTables matches the names of the measured tables that these two pages do not print.
-var omittedTables = regexp.MustCompile(`^ms for an update during restarts|^peaks in MiB`)
+// pages have the published tables.
+var pages = []string{dataPage, "docs/performance.md", "docs/memory.md", "bench/README.md"}
+
+// detailTables is the name of the tables of peers that no page prints.
+const detailTables = "nodes"
 
 func main() {
 	log.SetFlags(0)
@@ -54,7 +53,7 @@ func main() {
 // generate returns the new content of the pages and the picture, by their paths.
 func generate(repository fs.FS, measured []table) (map[string]string, error) {
 	files := map[string]string{}
-	for _, name := range []string{dataPage, detailsPage} {
+	for _, name := range pages {
 		text, err := fs.ReadFile(repository, name)
 		if err != nil {
 			return nil, err
@@ -62,19 +61,15 @@ func generate(repository fs.FS, measured []table) (map[string]string, error) {
 		files[name] = string(text)
 	}
 	for _, t := range measured {
-		if omittedTables.MatchString(t.name()) {
+		if t.name() == detailTables {
 			continue
 		}
-		page := dataPage
-		if findTable(files[page], t.name()) == "" {
-			page = detailsPage
-		}
-		err := replaceTable(files, page, t)
+		err := replaceTable(files, t)
 		if err != nil {
 			return nil, err
 		}
 	}
-	picture, err := draw(files[dataPage] + "\n" + files[detailsPage])
+	picture, err := draw(strings.Join(slices.Collect(maps.Values(files)), "\n"))
 	files[picturePath] = picture
 	return files, err
 }

@@ -32,7 +32,7 @@ func TestMeasurementsReachThePicture(t *testing.T) {
 	}
 	row := regexp.MustCompile(`(Raft, default timeouts).*`)
 	changed := row.ReplaceAllString(string(findTable(string(page), pauses)), "$1 | 1 | 9,876 | 3 | 4 |")
-	files, err := generate(repository, []table{table(changed), "| peaks in MiB | y |\n"})
+	files, err := generate(repository, []table{table(changed), "| nodes | y |\n"})
 	if err != nil || !strings.Contains(files[dataPage], changed) || !strings.Contains(files[picturePath], ">9,876 ms<") {
 		t.Errorf("the manual or the picture lacks the new figure: %v", err)
 	}

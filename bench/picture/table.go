@@ -41,16 +41,19 @@ func findTable(page, name string) table {
 }
 
 // replaceTable puts a table in place of the one with the same name. It refuses the table of a partial run.
-func replaceTable(files map[string]string, page string, t table) error {
-	old := string(findTable(files[page], t.name()))
-	if old == "" {
-		return fmt.Errorf("%s has no table %q", page, t.name())
+func replaceTable(files map[string]string, t table) error {
+	for page, text := range files {
+		old := string(findTable(text, t.name()))
+		if old == "" {
+			continue
+		}
+		if strings.Count(string(t), "\n") < strings.Count(old, "\n") {
+			return fmt.Errorf("the table %q has fewer rows than in %s: measure all of them", t.name(), page)
+		}
+		files[page] = strings.Replace(text, old, string(t), 1)
+		return nil
 	}
-	if strings.Count(string(t), "\n") < strings.Count(old, "\n") {
-		return fmt.Errorf("the table %q has fewer rows than in %s: measure all of them", t.name(), page)
-	}
-	files[page] = strings.Replace(files[page], old, string(t), 1)
-	return nil
+	return fmt.Errorf("the manual has no table %q", t.name())
 }
 
 // A cell is named by its row, without a remark in brackets, and by the title of its column.

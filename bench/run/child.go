@@ -148,26 +148,19 @@ func (c *Child) Problem(what string) error {
 	return fmt.Errorf("%s: %s\n%s", c.Name, what, c.Tail())
 }
 
-// Stop asks the child to end, by the end of its input and by a signal, and waits. Nil is no child.
+// Stop asks the child to end, by the end of its input and by a signal, and kills it after endTime. Nil is no child.
 func (c *Child) Stop() {
-	if c != nil {
-		c.in.Close()
-		_ = c.Signal(syscall.SIGTERM)
-		c.wait(endTime)
+	if c == nil {
+		return
 	}
-}
-
-// Kill ends the child at once.
-func (c *Child) Kill() { c.wait(0) }
-
-// wait kills the child if it does not end in time.
-func (c *Child) wait(limit time.Duration) {
+	c.in.Close()
+	_ = c.Signal(syscall.SIGTERM)
 	go func() {
 		for range c.lines { // no other goroutine reads them
 		}
 	}()
-	c.EndsWithin(limit)
-	c.Process.Kill()
+	c.EndsWithin(endTime)
+	c.Kill()
 }
 
 // process is a Child or a Daemon.

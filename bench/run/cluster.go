@@ -39,9 +39,8 @@ func (b *Bench) NewCluster() (*Cluster, error) {
 }
 
 // StartVoters starts n daemons that all vote, and waits until updates take effect. [Cluster.StartRing] explains edit.
-func (c *Cluster) StartVoters(ctx context.Context, n int, durability string, edit func(d *Daemon)) error {
+func (c *Cluster) StartVoters(ctx context.Context, n int, edit func(d *Daemon)) error {
 	err := c.StartRing(ctx, n, func(d *Daemon) {
-		d.Args = append(d.Args, "--data-durability", durability)
 		for i := range n {
 			d.Args = append(d.Args, "--data-voters", fmt.Sprint("d", i+1))
 		}

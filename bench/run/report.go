@@ -119,6 +119,15 @@ func Number(v float64) string {
 	return s
 }
 
+// Rounded has two significant digits, because runs differ by more than a third digit would show.
+func Rounded(v float64) string {
+	v, _ = strconv.ParseFloat(strconv.FormatFloat(v, 'g', 2, 64), 64) // the text is a number
+	if v >= 1000 {
+		return strings.ReplaceAll(Number(v), " ", ",")
+	}
+	return strconv.FormatFloat(v, 'f', -1, 64)
+}
+
 // Say shows a step, unless the run is quiet.
 func (b *Bench) Say(format string, a ...any) {
 	if !b.Quiet {

@@ -4,17 +4,13 @@ package run
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"evensong/internal/admin"
 	"evensong/internal/admin/api"
-	"evensong/internal/cli/bench"
 	"evensong/internal/testing/testcluster"
 )
 
@@ -35,13 +31,6 @@ type Daemon struct {
 	starts int
 }
 
-// NewDaemon returns a daemon that has its files in dir. Its command has no addresses.
-func NewDaemon(program, dir, name string, index int) *Daemon {
-	args, files := testcluster.Serve(program, name, filepath.Join(dir, name))
-	return &Daemon{Name: name, Index: index, Unix: files.Socket, Args: args, dir: dir,
-		StateDir: files.StateDir, Admin: admin.NewClient("unix:"+files.Admin, admin.DialOptions{})}
-}
-
 // StartRing starts n daemons on loopback, named d1, d2 and so on, and waits until they are connected. edit, unless it
 // is nil, may change the command and the address TCP of each.
 func (c *Cluster) StartRing(ctx context.Context, n int, edit func(d *Daemon)) error {
@@ -54,7 +43,10 @@ func (c *Cluster) StartRing(ctx context.Context, n int, edit func(d *Daemon)) er
 		if err != nil {
 			return err
 		}
-		d := NewDaemon(program, c.Dir, fmt.Sprint("d", i+1), i)
+		name := fmt.Sprint("d", i+1)
+		args, files := testcluster.Serve(program, name, filepath.Join(c.Dir, name))
+		d := &Daemon{Name: name, Index: i, Unix: files.Socket, Args: args, dir: c.Dir,
+			StateDir: files.StateDir, Admin: admin.NewClient("unix:"+files.Admin, admin.DialOptions{})}
 		d.TCP = fmt.Sprint("127.0.0.1:", port)
 		d.Args = append(d.Args, "--cluster", "bench-"+filepath.Base(c.Dir), "--log-level", "warn")
 		if edit != nil {
@@ -120,29 +112,4 @@ func (c *Cluster) await(ctx context.Context, missing func(*api.Status) string) e
 		}
 	}
 	return nil
-}
-
-// Load has "evensong bench" send messages at a rate, with a client at each daemon.
-func (b *Bench) Load(ctx context.Context, ring []*Daemon, rate string, args ...string) (*bench.Load, error) {
-	program, err := b.Binary(ctx)
-	if err != nil {
-		return nil, err
-	}
-	args = append([]string{"bench", "--rate", rate, "--runtime-dir", filepath.Dir(ring[0].Unix), "-o", "json"}, args...)
-	for _, d := range ring {
-		args = append(args, "-s", "unix:"+d.Unix)
-	}
-	cmd := exec.CommandContext(ctx, program, args...)
-	var problem strings.Builder
-	cmd.Env = testcluster.Environment()
-	cmd.Stderr = &problem
-	out, err := cmd.Output()
-	if err != nil {
-		return nil, fmt.Errorf("evensong bench: %w\n%s", err, problem.String())
-	}
-	var r bench.Report
-	if err := json.Unmarshal(out, &r); err != nil || len(r.Runs) != 1 {
-		return nil, fmt.Errorf("evensong bench: %d results, %w", len(r.Runs), err)
-	}
-	return r.Runs[0], nil
 }
