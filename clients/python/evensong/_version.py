@@ -1,4 +1,4 @@
 # SPDX-License-Identifier: Apache-2.0
 """The version of the package. build_backend.py reads it, too."""
 
-__version__ = "0.8.0"
+__version__ = "0.9.0"

@@ -13,7 +13,7 @@ import (
 //go:generate go test -run TestOneVersion -update
 
 // Number is the version of this source. go generate writes it into the Python client, the C library and the manual.
-const Number = "0.8.0"
+const Number = "0.9.0"
 
 const (
 	module  = "evensong"

@@ -17,7 +17,7 @@
 #include "sp_events.h"
 #include "sp_func.h"
 
-#define EVENSONG_VERSION "0.8.0"
+#define EVENSONG_VERSION "0.9.0"
 #define SPREAD_VERSION 0x04040000
 #define DEFAULT_SPREAD_PORT 4803
 
