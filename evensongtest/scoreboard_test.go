@@ -36,9 +36,6 @@ import (
 // A row is worse if a figure rises by 20 %, and does so again with fresh seeds, such as EVENSONG_SCOREBOARD=301-600.
 // One seed that breaks a safety rule is still a bug.
 //
-// TestScoreboardOfSites puts daemons behind shared, narrow uplinks, under a steady load. It also counts lost locks and
-// the bytes on an uplink. The figures of releases in testdata/sites-released.txt serve for comparison.
-//
 // A further table has the share of runs that miss a bound of LIVE-13. It fails if a share is significantly above the
 // promised 5 %, and takes about 16 s of CPU time for each seed:
 //

@@ -4,7 +4,6 @@ package evensongtest
 
 import (
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -67,17 +66,9 @@ func (x *siteTrial) delayTwoGradually() {
 	x.inject(func(d *daemon) { d.Far = 0 }, x.last(2)...)
 }
 
-// siteScore is the result of a trial between sites, or the sum of several.
-type siteScore struct {
-	messages, views int64
-	locks           int
-	pause           time.Duration
-	kbits           float64 // per second, on the first uplink
-}
-
 // play runs one trial under a load that fits the uplinks. Both ends of the ring hold locks that the other end waits
 // for, with the default lease and a short one. The layout of nine daemons has non-voters.
-func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) (got siteScore) {
+func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) {
 	synctest.Test(t, func(t *testing.T) {
 		x := layout{sizes: [][]int{{3, 2}, {3, 3, 3}}[seed%2], trip: millis(20, 40, 80)[seed%3]}.start(t, seed, nil)
 		first, last := x.daemons[0], x.last(2)[0]
@@ -87,34 +78,21 @@ func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) (got siteScor
 			stop = x.members[0].sendEvery(t, 50*time.Millisecond)
 		}
 		locks := append(x.contend(first, last), x.contend(last, first)...)
-		updates := newProgram(t, x.Cluster, first).update(t, "k", new(atomic.Bool))
+		newProgram(t, x.Cluster, first).update(t, "k", new(atomic.Bool))
 		byteTime := 8 * time.Microsecond / []time.Duration{2, 10}[seed/2%2] // Mbit/s
 		x.inject(func(d *daemon) { d.Uplink.ByteTime = byteTime }, x.daemons...)
 		time.Sleep(time.Second)
 		began := time.Now()
-		x.inject(func(d *daemon) { d.Uplink.Offered = 0 }, first)
 		f.run(x)
 		time.Sleep(8 * time.Second)
-		sent := stop()
-		x.inject(func(d *daemon) {
-			got.kbits = float64(d.Uplink.Offered) * 8 / 1000 / time.Since(began).Seconds()
-		}, first)
-		got.pause = updates.note()
+		stop()
 		x.inject(func(d *daemon) { d.Uplink.ByteTime = 0 }, x.daemons...)
-		time.Sleep(8 * time.Second) // a backlog is no loss
-		if hasGroups {
-			got.messages = missedBy(x.members, sent)
-			got.views = x.members[0].views.Load()
-		}
+		time.Sleep(8 * time.Second)
 		for _, s := range locks {
 			s.took(t, began)
-			if s.first.lost.Load() != nil {
-				got.locks++
-			}
 		}
 		x.awaitAll()
 	})
-	return got
 }
 
 // contend takes two locks at one daemon, and waits for them at another. The second has a short lease.
@@ -141,37 +119,5 @@ func TestSiteFaults(t *testing.T) {
 	rows := uint64(len(siteFaults))
 	for seed := range testseed.Of(t, 4, 168) {
 		siteFaults[seed%rows].play(t, seed, seed/4%2 == 0)
-	}
-}
-
-// TestScoreboardOfSites prints the means of each row, with groups and without.
-func TestScoreboardOfSites(t *testing.T) {
-	first, last := scoreboardSeeds(t)
-	lines := make([]string, 2*len(siteFaults))
-	t.Cleanup(func() {
-		fmt.Printf("%-30s messages  views  locks    pause  kbit/s\n%s", "sites", strings.Join(lines, ""))
-	})
-	for i := range lines {
-		f, hasGroups := siteFaults[i%len(siteFaults)], i < len(siteFaults)
-		name := "data: " + f.name
-		if hasGroups {
-			name = "groups: " + f.name
-		}
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			var sum siteScore
-			for seed := first; seed <= last; seed++ {
-				s := f.play(t, seed, hasGroups)
-				t.Logf("seed %d: %+v", seed, s)
-				sum.messages += s.messages
-				sum.views += s.views
-				sum.locks += s.locks
-				sum.pause += s.pause
-				sum.kbits += s.kbits
-			}
-			n := float64(last - first + 1)
-			lines[i] = fmt.Sprintf("%-30s %8.1f %6.1f %6.1f %6.2f s %7.0f\n", name, float64(sum.messages)/n,
-				float64(sum.views)/n, float64(sum.locks)/n, sum.pause.Seconds()/n, sum.kbits/n)
-		})
 	}
 }
