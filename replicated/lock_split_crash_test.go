@@ -16,6 +16,8 @@ import (
 	"evensong/internal/testing/testwire"
 )
 
+const splitLease = 3 * time.Second
+
 // A crew runs workers of one split, and knows the shares of the living ones.
 type crew struct {
 	*cluster
@@ -24,7 +26,10 @@ type crew struct {
 
 	mu     sync.Mutex
 	shares map[*testwire.Cable]Share
-	served [60]time.Time // when each of some keys last had a living worker, or a crash interrupted a handover
+	served [60]time.Time // when each of some keys last had a living worker
+	// interruptedAt is when a worker last crashed while it changed its share. Its reservation can keep the keys that
+	// were orphaned then for one more lease.
+	interruptedAt time.Time
 }
 
 func (c *crew) start() (cable *testwire.Cable, crash func()) {
@@ -43,12 +48,10 @@ func (c *crew) start() (cable *testwire.Cable, crash func()) {
 		})
 	})
 	return cable, func() {
-		if changesShare.Load() { // its reservation keeps orphaned keys for another lease
+		if changesShare.Load() {
 			c.mu.Lock()
-			defer c.mu.Unlock()
-			for key := range c.served {
-				c.served[key] = time.Now()
-			}
+			c.interruptedAt = time.Now()
+			c.mu.Unlock()
 		}
 		cable.Pull()
 		cancel()
@@ -80,7 +83,11 @@ func (c *crew) sample(worker *testwire.Cable) (works bool, orphaned time.Duratio
 				c.served[key] = time.Now()
 			}
 		}
-		orphaned = max(orphaned, time.Since(c.served[key]))
+		wait := time.Since(c.served[key])
+		if c.interruptedAt.After(c.served[key]) {
+			wait -= splitLease
+		}
+		orphaned = max(orphaned, wait)
 	}
 	return c.shares[worker].Count > 0, orphaned
 }
@@ -110,7 +117,7 @@ func TestSplitBesideCrashes(t *testing.T) {
 }
 
 func splitBesideCrashes(t *testing.T, seed uint64, tc crashes) {
-	const lease, samples = 3 * time.Second, 2000
+	const samples = 2000
 	ctx, stop := context.WithCancel(t.Context())
 	c := &crew{cluster: newCluster(t, 3), ctx: ctx, shares: map[*testwire.Cable]Share{}}
 	defer c.work.Wait()
@@ -145,9 +152,9 @@ func splitBesideCrashes(t *testing.T, seed uint64, tc crashes) {
 		time.Sleep(20 * time.Millisecond)
 	}
 	t.Logf("a healthy worker has its share for %d %% of the time, and a key waits up to %v", 100*worked/samples, longest)
-	limit := 2 * lease
+	limit := 2 * splitLease
 	if tc.lost > 0 { // their entries end one by one, so a looping worker can still take the first vacant rank
-		limit += lease
+		limit += splitLease
 	}
 	if worked < samples*8/10 || longest > limit {
 		t.Errorf("WORKS: want 80 %% and %v", limit)
