@@ -4,6 +4,7 @@ package replicated
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 
 	"evensong/internal/proto/update"
@@ -61,7 +62,10 @@ func (c *Counter) AddAsync(ctx context.Context, delta int64) error {
 // Get returns the value. It includes all updates, of any program, that ended before the call began.
 func (c *Counter) Get(ctx context.Context) (int64, error) {
 	n, err := c.get(ctx)
-	return n, prefixed(err, "read counter %q", c.name)
+	if err != nil {
+		err = fmt.Errorf("read counter %q: %w", c.name, err)
+	}
+	return n, err
 }
 
 func (c *Counter) get(ctx context.Context) (int64, error) {

@@ -60,7 +60,10 @@ func Ask[M interface {
 		}
 		answers = append(answers, a)
 	}
-	return answers, prefixed(err, "ask state machine %q", o.name)
+	if err != nil {
+		err = fmt.Errorf("ask state machine %q: %w", o.name, err)
+	}
+	return answers, err
 }
 
 // IncompleteError means that the context of [Ask] ended before all programs had answered.

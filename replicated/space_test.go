@@ -97,6 +97,30 @@ func TestMap(t *testing.T) {
 	})
 }
 
+// Updates of one program and of several do not lose each other's change.
+func TestUpdates(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		ctx := t.Context()
+		up := func(l limit) (limit, error) { return limit{l.PerSecond + 1}, nil }
+		spaces := []*Space{c.open(), c.open(), c.open()}
+		for i := range 100 {
+			for _, s := range spaces {
+				if err := openLimits(t, s).UpdateAsync(ctx, "eu", up); err != nil {
+					t.Fatal(i, err)
+				}
+			}
+		}
+		for _, s := range spaces {
+			if err := s.Flush(ctx); err != nil {
+				t.Error(err)
+			}
+		}
+		if v, err := openLimits(t, spaces[0]).Get(ctx, "eu"); v.PerSecond != 300 || err != nil {
+			t.Error(v, err)
+		}
+	})
+}
+
 func TestAsync(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		s := c.open()

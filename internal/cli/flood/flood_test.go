@@ -197,7 +197,7 @@ func TestWaiting(t *testing.T) {
 // TestServers: each server gets a session, and one that is lost is named.
 func TestServers(t *testing.T) {
 	addr := serve(t)
-	r, err := Run(limited(t), Config{Servers: []string{addr, addr}, Messages: 10})
+	r, err := Run(limited(t), Config{Servers: []string{addr, addr}, Messages: 10, Bytes: DefaultBytes})
 	if err != nil || r.Sessions != 2 || r.Sent.Messages != 20 {
 		t.Errorf("%+v, %v", r, err)
 	}
@@ -212,7 +212,8 @@ func TestServers(t *testing.T) {
 		<-joined
 		d.Close()
 	}()
-	_, err = Run(limited(t), Config{Servers: []string{addr, second}, Members: 3, Waiting: func(int, int) { once.Do(func() { close(joined) }) }})
+	_, err = Run(limited(t), Config{Servers: []string{addr, second}, Members: 3, Bytes: DefaultBytes,
+		Waiting: func(int, int) { once.Do(func() { close(joined) }) }})
 	if exit, ok := errors.AsType[*cli.ExitError](err); !ok || exit.Code != 1 || !strings.Contains(err.Error(), "the session at "+second) {
 		t.Errorf("one that went: %v", err)
 	}

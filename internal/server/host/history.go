@@ -217,13 +217,16 @@ func (h *recorder) note(now time.Duration, n *evs.Note) {
 			Text: fmt.Sprintf("%s did not answer the roll call for %v", peer, silence),
 		}
 	case evs.TopicFlapping, evs.TopicReturns:
-		e.Kind, e.Over = history.Flapping, n.Topic == evs.TopicReturns
+		e.Kind = history.Flapping
+		e.Over = n.Topic == evs.TopicReturns
 		blame("stalls again and again, and stays out until it is steady")
 	case evs.TopicLossy, evs.TopicLossEnds:
-		e.Kind, e.Over = history.Lossy, n.Topic == evs.TopicLossEnds
+		e.Kind = history.Lossy
+		e.Over = n.Topic == evs.TopicLossEnds
 		blame(history.LossyText)
 	case evs.TopicLate, evs.TopicLateEnds:
-		e.Kind, e.Over = history.Late, n.Topic == evs.TopicLateEnds
+		e.Kind = history.Late
+		e.Over = n.Topic == evs.TopicLateEnds
 		blame(history.LateText)
 	case evs.TopicExpired:
 		e.Kind, e.Over = history.Operator, true

@@ -253,6 +253,17 @@ func TestCallsForbidden(t *testing.T) {
 	}
 }
 
+// Without the calls for many messages every path works.
+func TestCallsForManyGoAway(t *testing.T) {
+	for _, path := range paths() {
+		a, b := openBatch(t, on(path, "127.0.0.1:0")), openBatch(t, on(path, "127.0.0.1:0"))
+		a.many, b.many = false, false
+		sends := numbered([]netip.AddrPort{b.LocalAddr()}, 500, 500, 500, 400, 500)
+		a.Send(sends)
+		wantNumbered(t, path.String(), all(t, b), sends)
+	}
+}
+
 func TestRefusalsAreBounded(t *testing.T) {
 	b := &Batch{refused: map[netip.AddrPort]refusal{}}
 	for i := range 3 * maxRefusals {

@@ -74,11 +74,9 @@ func TestKeptSlots(t *testing.T) {
 	}
 }
 
-// The buffer that came back last is used next, and unused buffers are released. Lost datagrams hold none.
+// The buffer that came back last is used next, and unused buffers are released.
 func TestSlotsAreUsedAgain(t *testing.T) {
-	cfg := on(PathSegment, "127.0.0.1:0")
-	cfg.Loss = 0.25
-	a, b := openSegment(t, "127.0.0.1:0"), openBatch(t, cfg)
+	a, b := openSegment(t, "127.0.0.1:0"), openSegment(t, "127.0.0.1:0")
 	var rooms []*buf.Buffer
 	for i := range 10 {
 		r := sendAndReceive(t, a, b, runOf(b, i, 30, 1472))[0].Room
@@ -122,6 +120,40 @@ func TestSmallIsNotLent(t *testing.T) {
 		if len(ds) != r.n || (ds[0].Room != nil) != r.lent {
 			t.Errorf("%d of %d bytes: %d datagrams, lent %v", r.n, r.size, len(ds), ds[0].Room != nil)
 		}
+	}
+}
+
+// Loss removes datagrams from runs. The others stay in their slot, which is free again when they are released.
+func TestLossInRooms(t *testing.T) {
+	a := openSegment(t, "127.0.0.1:0")
+	cfg := on(PathSegment, "127.0.0.1:0")
+	cfg.Loss = 0.5
+	b := openBatch(t, cfg)
+	var kept []Datagram
+	sent := 0
+	for i := range 50 {
+		n := 12 + i%20
+		sent += n
+		for _, d := range sendAndReceive(t, a, b, runOf(b, i, n, 1472)) {
+			d.Room.Retain()
+			kept = append(kept, d)
+		}
+	}
+	lost := int(b.Stats().DropsInjected.Load())
+	if lost == 0 || len(kept)+lost != sent {
+		t.Errorf("of %d datagrams %d are lost and %d left", sent, lost, len(kept))
+	}
+	last := 0
+	for _, d := range kept {
+		if n := int(d.Bytes[0]); n < last || !bytes.Equal(d.Bytes, bytes.Repeat(d.Bytes[:1], 1472)) {
+			t.Fatalf("a datagram of run %d behind run %d", n, last)
+		}
+		last = int(d.Bytes[0])
+		d.Room.Release()
+	}
+	sendAndReceive(t, a, b, nil)
+	if b.in.pool.Lent()-batchIn != 0 {
+		t.Errorf("%d slots are out", b.in.pool.Lent()-batchIn)
 	}
 }
 
