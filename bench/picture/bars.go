@@ -72,7 +72,7 @@ var rows = [][2]panel{{{
 		{raft, "Raft's follower", cell{"Raft, default timeouts", "follower silent"}},
 	},
 }, {
-	title: "Largest loss: writes a second in RAM",
+	title: "Writes a second in RAM",
 	conditions: [2]string{
 		"Higher is better. Only the CPU limits the writes.",
 		"Asynchronous, on loopback, inside Raft's leader",

@@ -111,7 +111,7 @@ func TestManualLength(t *testing.T) {
 }
 
 // oldRelease matches an earlier release, a version of the rules outside a quoted message, and a tag in a command.
-var oldRelease = regexp.MustCompile(`[ (]0\.(0\.1|[1-4]\.0)\b|\b[Rr]ules\s[1-9][^` + "`" + `\d]|@v0\.[1-9]`)
+var oldRelease = regexp.MustCompile(`[ (]0\.(0\.1|[1-8]\.0)\b|\b[Rr]ules\s[1-9][^` + "`" + `\d]|@v0\.[1-9]`)
 
 // neededRelease matches a requirement, such as "needs 0.2.0" or "since rules 3". That is a fact of the present.
 var neededRelease = regexp.MustCompile(`(?i)\b(needs?|since)\s+(0\.\d+\.\d+|rules\s\d+)`)
