@@ -51,7 +51,7 @@ func TestDebian(t *testing.T) {
 	for _, c := range []struct {
 		name, first string
 		order       []int // in which the operator changes the hosts
-	}{{"with data", "new", []int{0, 2, 1}}, {"with data of the old package", "0.1.0", []int{1, 0, 2}}} {
+	}{{"with data", "new", []int{0, 2, 1}}, {"with data of the old package", old, []int{1, 0, 2}}} {
 		t.Run(c.name, func(t *testing.T) {
 			hosts := three(t, c.first)
 			hosts[1].run(`evensong kv put notes/first early`)
