@@ -66,9 +66,15 @@ func (x *siteTrial) delayTwoGradually() {
 	x.inject(func(d *daemon) { d.Far = 0 }, x.last(2)...)
 }
 
+// siteScore is the result of a trial between sites.
+type siteScore struct {
+	messages, views int64
+	pause           time.Duration
+}
+
 // play runs one trial under a load that fits the uplinks. Both ends of the ring hold locks that the other end waits
 // for, with the default lease and a short one. The layout of nine daemons has non-voters.
-func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) {
+func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) (got siteScore) {
 	synctest.Test(t, func(t *testing.T) {
 		x := layout{sizes: [][]int{{3, 2}, {3, 3, 3}}[seed%2], trip: millis(20, 40, 80)[seed%3]}.start(t, seed, nil)
 		first, last := x.daemons[0], x.last(2)[0]
@@ -78,21 +84,27 @@ func (f siteFault) play(t *testing.T, seed uint64, hasGroups bool) {
 			stop = x.members[0].sendEvery(t, 50*time.Millisecond)
 		}
 		locks := append(x.contend(first, last), x.contend(last, first)...)
-		newProgram(t, x.Cluster, first).update(t, "k", new(atomic.Bool))
+		updates := newProgram(t, x.Cluster, first).update(t, "k", new(atomic.Bool))
 		byteTime := 8 * time.Microsecond / []time.Duration{2, 10}[seed/2%2] // Mbit/s
 		x.inject(func(d *daemon) { d.Uplink.ByteTime = byteTime }, x.daemons...)
 		time.Sleep(time.Second)
 		began := time.Now()
 		f.run(x)
 		time.Sleep(8 * time.Second)
-		stop()
+		sent := stop()
+		got.pause = updates.note()
 		x.inject(func(d *daemon) { d.Uplink.ByteTime = 0 }, x.daemons...)
-		time.Sleep(8 * time.Second)
+		time.Sleep(8 * time.Second) // a backlog is no loss
+		if hasGroups {
+			got.messages = missedBy(x.members, sent)
+			got.views = x.members[0].views.Load()
+		}
 		for _, s := range locks {
 			s.took(t, began)
 		}
 		x.awaitAll()
 	})
+	return got
 }
 
 // contend takes two locks at one daemon, and waits for them at another. The second has a short lease.
