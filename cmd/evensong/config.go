@@ -125,6 +125,7 @@ func preflight(c *config.Config) {
 	}
 	c.Warnings = append(c.Warnings, unusedOnTCP(c)...)
 	c.Warnings = append(c.Warnings, setup.Preflight(c, ownIndex(c))...)
+	c.Warnings = append(c.Warnings, setup.Refusals(c)...)
 	c.Warnings = append(c.Warnings, c.MisspeltVariables(os.Environ())...)
 	c.Warnings = append(c.Warnings, config.EtcdVariables(os.Environ())...)
 }

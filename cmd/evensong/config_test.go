@@ -12,6 +12,7 @@ import (
 
 	"evensong/internal/cli"
 	"evensong/internal/server/config"
+	"evensong/internal/testing/testcert"
 	"evensong/internal/testing/testtext"
 )
 
@@ -26,6 +27,8 @@ func TestConfigCommand(t *testing.T) {
 	} {
 		testtext.WriteFile(t, name, content)
 	}
+	testtext.WriteFile(t, "tokens", strings.Repeat("é", 32))
+	testcert.New(t).Named("a").Files(t, ".", "a")
 	t.Setenv("EVENSONG_CLUSTER", "choir")
 	for _, row := range []struct {
 		args   string
@@ -39,7 +42,11 @@ func TestConfigCommand(t *testing.T) {
 			"notice: DatagramPath has no effect", "warning: clients on other machines share TCP port 4803",
 		}},
 		{"check good.conf --transport tcp -n a", 3, []string{"error: clients on other machines share TCP port 4803"}},
-		{"check -c good.conf", 0, []string{"broadcast"}},
+		{"check -c good.conf", 0, []string{"broadcast", "a voter refuses updates", "2 notices"}},
+		{"check good.conf --state-dir s", 0, []string{"1 notice"}},
+		{"check good.conf --data-durability memory", 0, []string{"1 notice"}},
+		{"check good.conf --tls-certificate a.crt --tls-key a.key --tls-client-ca a.crt", 0, []string{"implies TLS"}},
+		{"check good.conf -n a --admin-listen 127.0.0.1:1 --admin-token-file tokens", 3, []string{"printable ASCII"}},
 		{"check bad.conf", 3, []string{"bad.conf:2:1: error", "did you mean Window?", "bad.conf:3:16: error", "2 errors"}},
 		{"check bad.conf --window=0", 3, []string{"bad.conf:2:1: error", "--window: error", "3 errors"}},
 		{"check missing.conf", 3, []string{"missing.conf"}},

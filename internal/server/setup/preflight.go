@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"evensong/internal/admin"
+	"evensong/internal/proto/advice"
 	"evensong/internal/proto/shares"
 	"evensong/internal/server/config"
 	"evensong/internal/server/goruntime"
@@ -66,10 +67,10 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 	if c.Admin.TokenFile != "" {
 		_, err := admin.ReadTokens(c.Admin.TokenFile)
 		switch {
-		case errors.Is(err, admin.ErrCommentedToken):
-			add(config.Error, "", "AdminTokenFile: %v", err)
-		case err != nil:
+		case errors.Is(err, fs.ErrNotExist), errors.Is(err, fs.ErrPermission): // the daemon may see other files
 			add(config.Warning, "the daemon does not start with this file", "AdminTokenFile: %v", err)
+		case err != nil:
+			add(config.Error, "", "AdminTokenFile: %v", err)
 		}
 	}
 	if c.Admin.CertFile != "" && c.Admin.KeyFile != "" {
@@ -86,6 +87,23 @@ func Preflight(c *config.Config, self int) (out []config.Problem) {
 		add(config.Warning, "a daemon that root starts with this file exits with status 3; create the user, or set DaemonUser to another one", "%v", err)
 	} else if rights.Root() {
 		add(config.Warning, "set DaemonUser to another user", "DaemonUser is %s, so a daemon that root starts keeps all rights of root", c.Local.User)
+	}
+	return out
+}
+
+// Refusals returns notices about the updates and clients that a daemon refuses because a setting is absent.
+func Refusals(c *config.Config) (out []config.Problem) {
+	add := func(text, hint string) {
+		out = append(out, config.Problem{Severity: config.Notice, Text: text, Hint: hint})
+	}
+	source, _ := filepath.Abs(c.Source)
+	if c.Local.StateDir == "" && c.Data.Durability != config.DataMemory && source != packageFile { // its service sets one
+		add("without a state directory, a voter refuses updates of replicated data",
+			"set --state-dir, or DataDurability = memory; groups need neither")
+	}
+	if c.Origin("TLSRequired").Kind == config.Derived {
+		add("TLSClientCA implies TLSRequired, so the daemon refuses clients without TLS on TCP",
+			"to admit them, "+advice.AllowPlain.For(c.Reader))
 	}
 	return out
 }
