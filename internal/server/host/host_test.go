@@ -584,7 +584,7 @@ func TestCloseDeliversLastBytes(t *testing.T) {
 			c := secure(socket)
 			c.Write([]byte{0xff})
 			if c == socket {
-				go c.Write(pattern(100000))
+				go func() { _, _ = c.Write(pattern(100000)) }() // the daemon closes the connection meanwhile
 			}
 			got, err := io.ReadAll(c)
 			if err != nil || !bytes.Equal(got, m.farewell) {
@@ -610,7 +610,7 @@ func TestCloseIsBounded(t *testing.T) {
 		c := dial(t, h)
 		c.(*net.TCPConn).SetReadBuffer(4 << 10)
 		began := time.Now()
-		secure(c).Write([]byte{0xff})
+		_, _ = secure(c).Write([]byte{0xff}) // the test judges the close that follows
 		eventually(t, h, "cut", func() bool { return m.closed == 1 && h.Stats().TLSConnections.Load() == 0 })
 		if d := time.Since(began); d < lingerTime {
 			t.Errorf("cut after %v, want %v", d, lingerTime)
