@@ -101,7 +101,7 @@ func TestLossEndsAtTheOthers(t *testing.T) {
 // in their proposals. Otherwise attempts would fail until the daemons give up sound links.
 func TestLostCommitTokensSplitNoRing(t *testing.T) {
 	testlong.Test(t, "a long simulation")
-	for _, seed := range []uint64{4, 7, 10, 22, 44} {
+	for _, seed := range []uint64{2, 4, 5, 7, 10, 11, 22, 44} {
 		c := seeded(t, seed, 15)
 		c.Loss = 0.05
 		c.startAll(100 * time.Millisecond)
