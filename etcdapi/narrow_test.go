@@ -87,7 +87,7 @@ func (row narrowRow) check(t *testing.T) {
 	s.setLinks(8_000_000_000)
 }
 
-func (s *trio) setLinks(bitsPerSecond int) {
+func (s *trio) setLinks(bitsPerSecond int64) {
 	byteTime := 8 * time.Second / time.Duration(bitsPerSecond)
 	for name := range s.rigs {
 		h := s.fixture.Host(trioAddr(name))

@@ -164,7 +164,7 @@ func (c *sqlCluster) snapshots() (n int) {
 	return n
 }
 
-const sqlAccounts, sqlBalance = 8, 1<<59 + 1 // a float64 would round the balances
+const sqlAccounts, sqlBalance = 8, int64(1<<59 + 1) // a float64 would round the balances
 
 func sqlTransfer(id, from, to int, amount int64, memoBytes int) string {
 	return fmt.Sprintf(`{"ID": "%d", "Transfer": {"From": %d, "To": %d, "Amount": %d, "Memo": %q}}`,
