@@ -268,7 +268,7 @@ func TestVerdictExcludesNoOtherDaemon(t *testing.T) {
 	for _, at := range testlong.Cases(t, 7, moments(120*ms, 165*ms, 1300*time.Microsecond)) {
 		try(at, false)
 	}
-	for _, at := range testlong.Cases(t, 4, moments(157*ms, 161*ms, 250*time.Microsecond)) {
+	for _, at := range testlong.Cases(t, 4, moments(140*ms, 165*ms, 500*time.Microsecond)) {
 		try(at, true)
 	}
 }
