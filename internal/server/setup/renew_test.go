@@ -78,15 +78,20 @@ func TestValidCertificateStays(t *testing.T) {
 		deliver("first", "tls", -time.Hour, time.Hour)
 		read := readAt("tls")
 		d := newSite(t).start("a", "10.0.0.1", func() config.Config { return read() })
+		inUse := func() string {
+			synctest.Wait()
+			d.reloading.Lock()
+			defer d.reloading.Unlock()
+			return d.parts.certificate.Text
+		}
 		want := func(when, name, reason string) {
 			t.Helper()
 			time.Sleep(3 * renewalPause)
 			report, err := d.Reload(t.Context())
 			time.Sleep(3 * renewalPause)
-			synctest.Wait()
+			text := inUse()
 			got := fmt.Sprint(report.Changed, *d.control.RefusedFiles.Load())
-			if text := d.parts.certificate.Text; err != nil || !strings.Contains(text, name) ||
-				(reason != "" && strings.Count(got, reason) != 2) {
+			if err != nil || !strings.Contains(text, name) || (reason != "" && strings.Count(got, reason) != 2) {
 				t.Fatalf("%s: the daemon has the %s: %s, %v", when, text, got, err)
 			}
 		}
@@ -95,8 +100,7 @@ func TestValidCertificateStays(t *testing.T) {
 		deliver("early", "tls", 20*time.Second, time.Minute)
 		want("an early one", "first", "begins at")
 		time.Sleep(20 * time.Second)
-		synctest.Wait()
-		if text := d.parts.certificate.Text; !strings.Contains(text, "early") {
+		if text := inUse(); !strings.Contains(text, "early") {
 			t.Fatalf("after the beginning, the daemon has the %s", text)
 		}
 
