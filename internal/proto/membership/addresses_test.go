@@ -121,6 +121,27 @@ func TestLyingLists(t *testing.T) {
 	}
 }
 
+// An unlisted daemon never acknowledges a roster. Its bytes pay for rosters or for introductions, but not for both.
+func TestCreditCountsOnce(t *testing.T) {
+	c := newCluster(t, 1, 1)
+	c.tweak = func(_ int, cfg *Config) { cfg.Listed = names(0) }
+	c.form(0, 2*time.Second)
+	d, from, arrived := c.nodes[0], netip.MustParseAddrPort("10.99.0.2:7"), 0
+	for i := range uint64(20) {
+		j, length := lie(2, func(int) netip.AddrPort { return netip.AddrPort{} }, true)
+		j.Procs[0].Version, j.Length = 1+i, length
+		d.input(func(now time.Duration, fx *Effects) { d.m.HandleJoin(now, from, false, j, fx) })
+		if i == 0 {
+			p := &packet.Roster{Version: 1, To: d.id.Inc, Name: j.Procs[0].ID.Name}
+			d.input(func(now time.Duration, fx *Effects) { d.m.HandleRoster(now, from, j.Procs[0].ID.Inc, 0, p, fx) })
+		}
+		c.Pass(400 * time.Millisecond)
+		if arrived += length; c.outside[from] > arrived || len(d.m.table.Order) == 1 {
+			t.Fatalf("ADDRESSES: %d bytes for %d, with %d rows", c.outside[from], arrived, len(d.m.table.Order))
+		}
+	}
+}
+
 // An address that answers for a daemon of a ring must show it before packets for that daemon go there.
 func TestAddressMustAnswer(t *testing.T) {
 	c := seeded(t, 1, 3)
