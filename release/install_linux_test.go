@@ -22,6 +22,7 @@ const (
 
 // TestDebian installs the packages of the commit that is checked out on fresh Debian hosts, as the manual says.
 func TestDebian(t *testing.T) {
+	manual(t) // each go test notices a change of the page
 	if os.Getenv("EVENSONG_DEBIAN") == "" {
 		t.Skip("set EVENSONG_DEBIAN=1; it needs root, mmdebstrap, systemd-container, iproute2 and a Debian mirror")
 	}
@@ -124,7 +125,7 @@ func (h *host) install(which string) {
 
 // manual returns the commands of install.md for three hosts.
 func manual(t *testing.T) (makeKey, configure, try string) {
-	blocks := commands(t, "install.md", "## From one host to three", 3)
+	blocks := commands(t, "install.md", "## From one host to three", 4) // the last one is for other hosts
 	return blocks[0], blocks[1], blocks[2]
 }
 
