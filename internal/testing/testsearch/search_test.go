@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -49,6 +50,7 @@ func TestTableIsComplete(t *testing.T) {
 			t.Errorf("add the profile %s to weights.go", p.Name)
 		}
 	}
+	missing := maps.Clone(covered)
 	err = fs.WalkDir(os.DirFS("."), ".", func(dir string, entry fs.DirEntry, err error) error {
 		if err != nil || !entry.IsDir() {
 			return err
@@ -58,14 +60,15 @@ func TestTableIsComplete(t *testing.T) {
 		}
 		tests, err := seededTests(dir)
 		for _, test := range tests {
+			maps.DeleteFunc(missing, func(name string, _ bool) bool { return strings.HasPrefix(name+"/", dir+" "+test+"/") })
 			if !covered[dir+" "+test] && !isNamed(weights, dir, test) {
 				t.Errorf("add %s to weights.go, because of %s", dir, test)
 			}
 		}
 		return err
 	})
-	if err != nil {
-		t.Fatal(err)
+	if err != nil || len(missing) > 0 {
+		t.Fatalf("weights.go names tests that do not exist: %v; %v", missing, err)
 	}
 }
 

@@ -38,7 +38,7 @@ var weights = []row{
 	packages(3, "internal/proto/btree", "internal/proto/data", "internal/proto/dataserver", "internal/proto/flush",
 		"internal/proto/groups", "internal/proto/node", "internal/proto/session", "internal/server/wal"),
 	packages(2, "replicated", "internal/machines", "vsync", "internal/shared/statecodec", "internal/shared/backlog"),
-	{2, []string{"replicated"}, []string{"TestBatchFaults"}},
+	{2, []string{"internal/machines"}, []string{"TestBatchFaults"}},
 	{0, []string{"cmd/evensong"}, []string{"TestDoors"}},                               // needs a real clock, so the step suites has it
 	{0, []string{"internal/proto/transfer"}, []string{"TestSearchWithoutFirstUpdate"}}, // exhaustive
 	{0, []string{"internal/sim"}, []string{"TestSeeds", "TestPlanted"}},                // these only replay known schedules
