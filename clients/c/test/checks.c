@@ -139,16 +139,29 @@ static void *accept_session(void *unused) {
 	return unused;
 }
 
-mailbox fake_daemon(void) {
+static mailbox connect_to_fake(int port) {
 	char address[64];
 	name own;
 	mailbox m = -1;
 	pthread_t thread;
-	snprintf(address, sizeof address, "%d@127.0.0.1", fake_port());
+	snprintf(address, sizeof address, "%d@127.0.0.1", port);
 	EQUAL(pthread_create(&thread, NULL, accept_session, NULL), 0);
 	EQUAL(SP_connect(address, "me", 0, 1, &m, own), ACCEPT_SESSION);
 	EQUAL(pthread_join(thread, NULL), 0);
 	CHECK(strcmp(own, "#me#dd") == 0);
+	return m;
+}
+
+mailbox fake_daemon(void) {
+	return connect_to_fake(fake_port());
+}
+
+// A receive buffer that shrinks after the handshake drops packets, and TCP then doubles its pauses until a read.
+mailbox narrow_daemon(void) {
+	const int port = fake_port(), small = 1 << 14;
+	CHECK(setsockopt(listener, SOL_SOCKET, SO_RCVBUF, &small, sizeof small) == 0);
+	mailbox m = connect_to_fake(port);
+	CHECK(setsockopt(m, SOL_SOCKET, SO_SNDBUF, &small, sizeof small) == 0);
 	return m;
 }
 

@@ -100,14 +100,11 @@ static void *send_or_jump(void *type) {
 // One thread writes the messages of two, and jumps out of SP_multicast. The other one must not wait for ever.
 static void jump_out_of_shared_multicast(void) {
 	static char bytes[48 + MAX_GROUP_NAME + LONG + 48];
-	const int small = 1 << 14;
 	int16 types[] = {0, 1, 2};
 	pthread_t threads[3];
 	if (SIGNALS_ARE_LATE) return;
 	signal(SIGALRM, jump);
-	shared = fake_daemon();
-	setsockopt(shared, SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
-	setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
+	shared = narrow_daemon();
 	for (int i = 0; i < 3; i++) {
 		pthread_create(&threads[i], NULL, send_or_jump, &types[i]);
 		await_blocked(); // the first message fills the socket, and the others wait
@@ -155,13 +152,10 @@ static int read_sent(char *data, int length) {
 // A thread jumps out of SP_multicast while it waits for another sender. All messages stay whole and in order.
 static void jump_out_of_waiting_multicast(void) {
 	static char data[LONG], text[3000];
-	const int small = 1 << 14;
 	int16 first = 1, last = 3;
 	if (SIGNALS_ARE_LATE) return;
 	signal(SIGALRM, jump);
-	shared = fake_daemon();
-	setsockopt(shared, SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
-	setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
+	shared = narrow_daemon();
 	pthread_t writer = start_thread(send_long, &first);
 	CHECK(is_ready(peer, 5000)); // its message fills the socket
 	memset(text, 't', sizeof text);
@@ -196,14 +190,11 @@ static void *send_until_jump(void *unused) {
 static void many_jumps_leave_few_messages(void) {
 	enum { SENDERS = 140 };
 	static char data[LONG];
-	const int small = 1 << 14;
 	int16 first = 1, last = 3;
 	pthread_t senders[SENDERS];
 	if (SIGNALS_ARE_LATE) return;
 	signal(SIGALRM, jump);
-	shared = fake_daemon();
-	setsockopt(shared, SOL_SOCKET, SO_SNDBUF, &small, sizeof small);
-	setsockopt(peer, SOL_SOCKET, SO_RCVBUF, &small, sizeof small);
+	shared = narrow_daemon();
 	pthread_t writer = start_thread(send_long, &first);
 	CHECK(is_ready(peer, 5000));
 	for (int i = 0; i < SENDERS; i++) EQUAL(pthread_create(&senders[i], NULL, send_until_jump, NULL), 0);
