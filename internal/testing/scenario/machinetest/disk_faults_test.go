@@ -187,7 +187,12 @@ func (x *diskTrial) storm(members []*diskMember) {
 func (x *diskTrial) stormWithNewMachine(m []*diskMember) {
 	x.awaitTrims("LIVE", 0)
 	x.cutPower(m[1])
-	x.Wipe(m[1+x.Rand.IntN(2)].Host)
+	wiped := m[1+x.Rand.IntN(2)]
+	if wiped != m[1] { // the power failure can leave a log in doubt, and that would be a second lost voter
+		x.StartDaemon(m[1].Host)
+		x.AwaitVoters()
+	}
+	x.Wipe(wiped.Host)
 	x.moveAside(m[1])
 	x.StartDaemon(m[1].Host)
 	x.start(m[1], false)
