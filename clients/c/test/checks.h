@@ -88,9 +88,10 @@ void wait_for_children(int count);
 // fake_daemon connects to a daemon that the case plays itself, by reading from and writing to peer. The private group
 // of the session is "#me#dd".
 mailbox fake_daemon(void);
+extern int peer;
+
 // narrow_daemon is a fake_daemon with small socket buffers.
 mailbox narrow_daemon(void);
-extern int peer;
 
 // fake_port listens on a port and lets the first client wait for an answer.
 int fake_port(void);

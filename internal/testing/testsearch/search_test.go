@@ -67,8 +67,11 @@ func TestTableIsComplete(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil || len(missing) > 0 {
-		t.Fatalf("weights.go names tests that do not exist: %v; %v", missing, err)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(missing) > 0 {
+		t.Errorf("weights.go names tests that do not exist: %v", missing)
 	}
 }
 
