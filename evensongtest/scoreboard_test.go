@@ -5,7 +5,6 @@ package evensongtest
 import (
 	"fmt"
 	"os"
-	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -244,8 +243,6 @@ func scoreboardSeeds(t *testing.T) (first, last uint64) {
 // TestScoreboard prints the table. It fails only if two programs hold one lock, or the daemons never meet again.
 func TestScoreboard(t *testing.T) {
 	first, last := scoreboardSeeds(t)
-	usual := debug.SetGCPercent(800)
-	t.Cleanup(func() { debug.SetGCPercent(usual) })
 	rows := scoreboardRows()
 	lines := make([]string, len(rows))
 	var mu sync.Mutex

@@ -28,11 +28,24 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 const variable = "EVENSONG_SEEDS"
 
-func init() { debug.SetGCPercent(1000) }
+func init() {
+	debug.SetGCPercent(1000)
+	limitCycle()
+}
+
+// limitCycle collects the garbage every ten seconds. A sync.Pool keeps its owner, and so a whole finished cluster,
+// alive for one more cycle. At this percentage, each cycle of a long run would otherwise be larger than the last.
+func limitCycle() {
+	time.AfterFunc(10*time.Second, func() {
+		runtime.GC()
+		limitCycle()
+	})
+}
 
 // span returns the first and the last seed that the variable's text selects.
 func span(text string, few, all uint64) (from, to uint64, err error) {
