@@ -48,6 +48,8 @@ type store struct {
 	client      *kubernetes.Client
 	calls       *suite.KVRecorder
 	lists       *suite.KubernetesRecorder
+	watches     *suite.WatchRecorder
+	parseKey    storage.ReverseKeyFunc
 	codec       *codec
 	prefixer    *suite.PrefixTransformer
 	transformer *transformer
@@ -64,10 +66,11 @@ func newStore(t *testing.T, url string, g gates) *store {
 	client, err := kubernetes.New(clientv3.Config{Endpoints: []string{url}, Logger: zap.NewNop()})
 	outside.Check(t, err)
 	t.Cleanup(func() { client.Close() })
-	s := &store{t: t, client: client, transformer: &transformer{}}
+	s := &store{t: t, client: client, transformer: &transformer{}, parseKey: suite.PodReverseKeyFunc("/pods", true)}
+	s.watches = suite.NewWatchRecorder(client.Watcher)
 	s.lists = suite.NewKubernetesRecorder(client.Kubernetes)
 	s.calls = suite.NewKVRecorder(client.KV, s.lists)
-	client.KV, client.Kubernetes = s.calls, s.lists
+	client.KV, client.Kubernetes, client.Watcher = s.calls, s.lists, s.watches
 
 	scheme := runtime.NewScheme()
 	metav1.AddToGroupVersion(scheme, metav1.SchemeGroupVersion)
@@ -83,6 +86,7 @@ func newStore(t *testing.T, url string, g gates) *store {
 	versioner := storage.APIObjectVersioner{}
 	inner, err := etcd3.New(client, compactor, s.codec,
 		func() runtime.Object { return &example.Pod{} }, func() runtime.Object { return &example.PodList{} },
+		func(key string) (string, string, error) { return s.parseKey(key) },
 		"", "/pods/", pods, s.transformer, leases, etcd3.NewDefaultDecoder(s.codec, versioner), versioner)
 	outside.Check(t, err)
 	t.Cleanup(inner.Close)
@@ -159,6 +163,9 @@ func (s *store) checkCalls(t *testing.T, page, objects uint64) {
 func (s *store) UpdateTransformer(change suite.TransformerModifier) (undo func()) {
 	return s.transformer.use(change(*s.transformer.inner.Load()))
 }
+
+// UnderlyingStorage implements suite.InterfaceWithPrefixTransformer.
+func (s *store) UnderlyingStorage() storage.Interface { return s.Interface }
 
 // UpdatePrefixTransformer implements suite.InterfaceWithPrefixTransformer.
 func (s *store) UpdatePrefixTransformer(change suite.PrefixTransformerModifier) (undo func()) {

@@ -48,6 +48,7 @@ func tests() []test {
 		compact    = func(s *store) []any { return []any{s, s.compact} }
 		corrupt    = func(s *store) []any { return []any{s, corruption()} }
 		badCodec   = func(s *store) []any { return []any{s, s.codec.fails.Store} }
+		withCodec  = func(s *store) []any { return []any{s, "", s.codec} }
 		stats      = func(s *store) []any { return []any{s, s.codec, s.transformer, s.estimates} }
 	)
 	all := []test{
@@ -62,6 +63,20 @@ func tests() []test {
 		{function: suite.RunTestGetListNonRecursive, last: func(s *store) []any { return []any{s.advance, s} }},
 		{function: suite.RunOptionalTestProgressNotify, last: func(s *store) []any { return []any{s, s.advance} }},
 		{function: suite.RunTestWatchDispatchBookmarkEvents, last: func(s *store) []any { return []any{s, false} }},
+		{function: suite.RunTestGet, last: func(s *store) []any { return []any{s, s.advance} }},
+		{function: suite.RunTestOptimisticConcurrency, last: func(s *store) []any { return []any{s, false, s.lists} }},
+		{function: suite.RunTestDeleteOnce, last: withCodec},
+		{function: suite.RunTestUpdateOnce, last: withCodec},
+		{function: suite.RunTestWatchMultiKeyTransaction, last: func(s *store) []any {
+			return []any{s, s.client.Client}
+		}},
+		{function: suite.RunTestWatchResync, last: func(s *store) []any {
+			return []any{s, false, false, s.compact, (func())(nil), (func())(nil)}
+		}},
+		{function: suite.RunTestWatchWithoutPrevKVReverseError, last: func(s *store) []any {
+			s.parseKey = func(string) (string, string, error) { return "", "", errPlanted }
+			return []any{s, errPlanted}
+		}},
 		{function: suite.RunTestStats, variant: "counts", last: stats},
 		{function: suite.RunTestStats, variant: "sizes", last: func(s *store) []any {
 			return stats(s.withEstimates())
@@ -96,13 +111,15 @@ func tests() []test {
 			test{suite.RunTestConsistentList, variant, g, func(s *store) []any {
 				return []any{s, s.advance, false, true, false}
 			}},
+			test{suite.RunTestWatchDeleteEventObjectHaveLatestRV, fmt.Sprint("WithoutPrevKV=", on), nil,
+				func(s *store) []any { return []any{s, true, on, s.watches} }},
 			test{suite.RunWatchSemantics, variant, g, nil},
 			test{suite.RunWatchSemanticInitialEventsExtended, variant, g, nil},
 			test{suite.RunWatchListMatchSingle, variant, g, nil},
 		)
 	}
 	for _, f := range []any{
-		suite.RunTestCreateWithTTL, suite.RunTestCreateWithKeyExist, suite.RunTestGet, suite.RunTestKeySchema,
+		suite.RunTestCreateWithTTL, suite.RunTestCreateWithKeyExist, suite.RunTestKeySchema,
 		suite.RunTestUnconditionalDelete, suite.RunTestConditionalDelete, suite.RunTestDeleteWithConflict,
 		suite.RunTestDeleteWithSuggestion, suite.RunTestDeleteWithSuggestionAndConflict,
 		suite.RunTestDeleteWithSuggestionOfDeletedObject, suite.RunTestValidateDeletionWithSuggestion,
@@ -115,7 +132,7 @@ func tests() []test {
 
 		suite.RunTestWatch, suite.RunTestDeleteTriggerWatch, suite.RunTestWatchFromNonZero, suite.RunTestWatchError,
 		suite.RunTestDelayedWatchDelivery, suite.RunTestWatchContextCancel, suite.RunTestWatcherTimeout,
-		suite.RunTestWatchDeleteEventObjectHaveLatestRV, suite.RunTestWatchInitializationSignal,
+		suite.RunTestWatchInitializationSignal,
 		suite.RunTestClusterScopedWatch, suite.RunTestNamespaceScopedWatch,
 		suite.RunSendInitialEventsBackwardCompatibility, suite.RunWatchErrorIsBlockingFurtherEvents,
 	} {
