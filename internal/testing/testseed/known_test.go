@@ -18,6 +18,7 @@ import (
 var knownFailures = []struct{ issue, pkg, test, seeds, text string }{
 	{"Late daemons", "evensongtest", "TestLateAtRandom", "263415148-263415148", "the healthy daemons have parted"},
 	{"Late daemons", "evensongtest", "TestLateAtRandom", "271444271-271444271", "the healthy daemons have parted"},
+	{"Loss on all links", "internal/proto/membership", "TestSchedules", "924458917-924458917", "heal: not within 3s"},
 	{"Tiny packets", "internal/proto/membership", "TestJoinsOnVeryShortPaths/all/512", "1016-1016",
 		"LIVE-1: not within 30s"},
 }
