@@ -31,6 +31,7 @@ type copyOf struct {
 	epoch update.Epoch
 	order [][]byte
 	stray bool // it has begun with one voter, and the file has others
+	lone  bool // it has only ever had one voter
 }
 
 func newOperator() operator {
@@ -47,7 +48,8 @@ func (w *world) knows(d int, ring evs.RingID) {
 		w.copies[ring] = make([]*copyOf, len(w.daemons))
 	}
 	if m.votes {
-		c := &copyOf{m.epoch, slices.Clone(w.committed[m.epoch][:m.base()]), m.voters().IsFirstAlone() && len(m.cfg.Voters) > 1}
+		c := &copyOf{epoch: m.epoch, order: slices.Clone(w.committed[m.epoch][:m.base()])}
+		c.stray, c.lone = m.voters().IsFirstAlone() && len(m.cfg.Voters) > 1, m.voters().IsFirstSingle()
 		for p := m.base(); p < m.Len(); p++ {
 			c.order = append(c.order, m.log.at(p))
 		}
@@ -77,6 +79,9 @@ func (w *world) judgeReplaced(m *Machine) {
 	for d, c := range w.copies[m.ring] {
 		if c == nil || c.epoch == m.epoch || chosen && c.epoch < m.epoch || c.stray {
 			continue
+		}
+		if c.lone && slices.Contains(m.decision.Quarantined, w.names[d]) {
+			continue // DATA-26: the daemon keeps its log
 		}
 		for p, e := range c.order {
 			if w.isOperation(e) && (p >= len(order) || string(order[p]) != string(e)) {
