@@ -178,7 +178,8 @@ func goMember(t *testing.T, h *history, addr string, proc evs.ProcID, number uin
 	who := evs.SessionID{Daemon: proc, Number: number, Name: conn.PrivateGroup()}
 	var mu sync.Mutex // keeps records in the session's order
 	var goodbyes, wanted int
-	done := make(chan struct{})
+	done, joined := make(chan struct{}), make(chan struct{})
+	noteJoin := sync.OnceFunc(func() { close(joined) })
 	finish := func() {
 		if wanted > 0 && goodbyes == wanted {
 			close(m.complete)
@@ -194,6 +195,9 @@ func goMember(t *testing.T, h *history, addr string, proc evs.ProcID, number uin
 			mu.Lock()
 			if r := Received(ev); r.Kind != 0 {
 				h.add(who, r)
+			}
+			if _, ok := ev.(*client.View); ok { // the first one is that of room
+				noteJoin()
 			}
 			if message, ok := ev.(*client.Message); ok && message.Type == goodbye {
 				goodbyes++
@@ -253,6 +257,10 @@ func goMember(t *testing.T, h *history, addr string, proc evs.ProcID, number uin
 		defer close(m.ready)
 		if err := act(); err != nil {
 			t.Error(name, ": ", err)
+		}
+		select { // until then, the goodbye of another session could overtake the join
+		case <-joined:
+		case <-done:
 		}
 	}()
 	m.end = func(n int) error {
