@@ -28,10 +28,10 @@ type operator struct {
 
 // copyOf is the data of a daemon.
 type copyOf struct {
-	epoch update.Epoch
-	order [][]byte
-	stray bool // it has begun with one voter, and the file has others
-	lone  bool // it has only ever had one voter
+	epoch  update.Epoch
+	order  [][]byte
+	stray  bool // it has begun with one voter, and the file has others
+	single bool // it has only ever had one voter
 }
 
 func newOperator() operator {
@@ -49,7 +49,7 @@ func (w *world) knows(d int, ring evs.RingID) {
 	}
 	if m.votes {
 		c := &copyOf{epoch: m.epoch, order: slices.Clone(w.committed[m.epoch][:m.base()])}
-		c.stray, c.lone = m.voters().IsFirstAlone() && len(m.cfg.Voters) > 1, m.voters().IsFirstSingle()
+		c.stray, c.single = m.voters().IsFirstAlone() && len(m.cfg.Voters) > 1, m.voters().IsFirstSingle()
 		for p := m.base(); p < m.Len(); p++ {
 			c.order = append(c.order, m.log.at(p))
 		}
@@ -80,7 +80,7 @@ func (w *world) judgeReplaced(m *Machine) {
 		if c == nil || c.epoch == m.epoch || chosen && c.epoch < m.epoch || c.stray {
 			continue
 		}
-		if c.lone && slices.Contains(m.decision.Quarantined, w.names[d]) {
+		if c.single && slices.Contains(m.decision.Quarantined, w.names[d]) {
 			continue // DATA-26: the daemon keeps its log
 		}
 		for p, e := range c.order {

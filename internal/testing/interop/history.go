@@ -196,7 +196,7 @@ func goMember(t *testing.T, h *history, addr string, proc evs.ProcID, number uin
 			if r := Received(ev); r.Kind != 0 {
 				h.add(who, r)
 			}
-			if _, ok := ev.(*client.View); ok { // the first one is that of room
+			if _, ok := ev.(*client.View); ok { // the first view is of the group "room"
 				noteJoin()
 			}
 			if message, ok := ev.(*client.Message); ok && message.Type == goodbye {
@@ -258,7 +258,7 @@ func goMember(t *testing.T, h *history, addr string, proc evs.ProcID, number uin
 		if err := act(); err != nil {
 			t.Error(name, ": ", err)
 		}
-		select { // until then, the goodbye of another session could overtake the join
+		select { // the goodbye of another session could overtake a join that is only sent
 		case <-joined:
 		case <-done:
 		}
